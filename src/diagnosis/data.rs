@@ -106,6 +106,13 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
         reasons
             .push((DataLoss::Unknown, format!("{masters} restarted as master without an append-only file")));
     }
+    if !repairs.second_masters.is_empty() {
+        let nodes = names(&repairs.second_masters);
+        reasons.push((
+            DataLoss::Unknown,
+            format!("any writes that {nodes} accepted as a second master were discarded"),
+        ));
+    }
     if !repairs.unkept.is_empty() {
         let nodes = names(repairs.unkept.keys());
         reasons.push((

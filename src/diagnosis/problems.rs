@@ -73,6 +73,17 @@ fn missing_master(status: &FullStatus) -> Option<Cause> {
         let remedy = format!("promote the server of {elected} yourself, and no other one");
         return Some(Cause::new(NodeProblem::NO_MASTER, problem, remedy));
     }
+    if let Some(awaited) =
+        status.nodes.iter().flat_map(|node| &node.problems).find(|problem| awaits_copy(problem))
+    {
+        let problem = format!("No server accepts writes: {}", escape_control(&awaited.detail));
+        let elected = escape_control(awaited.peer.as_deref().unwrap_or("the elected node"));
+        let remedy = format!(
+            "see that this sidecar is running and its server can save, and the election continues by itself; to give up \
+             those writes instead, run REPLICAOF NO ONE on the server of {elected}"
+        );
+        return Some(Cause::new(NodeProblem::NO_MASTER, problem, remedy));
+    }
     let layout = Layout::of(status);
     let promote = layout.promotion();
     let reports = status.nodes.iter().flat_map(|node| &node.problems);
@@ -110,6 +121,10 @@ fn missing_master(status: &FullStatus) -> Option<Cause> {
         }
     };
     Some(Cause::new(NodeProblem::NO_MASTER, problem, remedy))
+}
+
+fn awaits_copy(problem: &NodeProblem) -> bool {
+    problem.reason == CauseCode::ONLY_COPY.label()
 }
 
 /// Returns whether a node's server is running, but rejects its sidecar's login.
@@ -281,7 +296,8 @@ pub fn reported(nodes: &[UpgradeNode]) -> Vec<Cause> {
         let (problem, remedy) = explain(&escape_control(&node.id), reported);
         Cause::new(&reported.reason, problem, remedy).on(&node.id)
     };
-    problems.filter(|(_, problem)| problem.reason != NodeProblem::NO_MASTER).map(cause).collect()
+    let is_shown = |problem: &NodeProblem| problem.reason != NodeProblem::NO_MASTER && !awaits_copy(problem);
+    problems.filter(|(_, problem)| is_shown(problem)).map(cause).collect()
 }
 
 fn explain(node: &str, NodeProblem { reason, peer, detail }: &NodeProblem) -> (String, String) {
@@ -441,6 +457,18 @@ mod tests {
         }
         status.transaction = None;
         assert_eq!(no_master(&status).unwrap().remedy, "see its log, and start it");
+    }
+
+    fn problem_with_n2(reason: &str) -> NodeProblem {
+        NodeProblem { reason: reason.to_owned(), peer: Some("n2".to_owned()), detail: "why".to_owned() }
+    }
+
+    #[test]
+    fn an_election_that_waits_for_a_copy_is_explained_once_with_the_elected_server() {
+        let mut status = upgrading();
+        status.nodes[0].problems = vec![problem_with_n2(CauseCode::ONLY_COPY.label())];
+        assert!(no_master(&status).unwrap().remedy.ends_with("REPLICAOF NO ONE on the server of n2"));
+        assert!(reported(&status.nodes).is_empty());
     }
 
     #[test]

@@ -363,8 +363,8 @@ fn the_entries_of_format_13_keep_their_form() {
         r#"{"server":{"transaction":1,"node":"n1","report":{"omitted":"/data/kept-by-rollback-1"}}}"#,
         r#"{"server":{"transaction":1,"node":"n1","report":{"kept-files":"/data/kept-by-rollback-1"}}}"#,
         r#"{"server":{"transaction":1,"node":"n1","report":{"copy":{"revival":1,"copy":{"source":"snapshot","position":["h",7],"written_at_ms":2,"complete_until_ms":1,"is_current":false,"is_original":false,"is_hung":true,"unsaved_changes":3,"seen_at_ms":4,"led_at_ms":null,"restarts":true,"obstacle":null}}}}}"#,
-        r#"{"diverged":{"transaction":1,"node":"n1","copy":{"position":["h",7],"elected":"n2","keeping":"due"}}}"#,
-        r#"{"diverged":{"transaction":1,"node":"n1","copy":{"position":["h",7],"elected":"n2","keeping":{"done":"/data/kept-by-rollback-1"}}}}"#,
+        r#"{"diverged":{"transaction":1,"node":"n1","copy":{"position":["h",7],"master":"n2","keeping":"due"}}}"#,
+        r#"{"diverged":{"transaction":1,"node":"n1","copy":{"position":["h",7],"master":"n2","keeping":{"done":"/data/kept-by-rollback-1"}}}}"#,
         r#"{"supersede":{"transaction":1,"term":4,"master":"n3","manager_epoch":2}}"#,
     ]);
 }

@@ -339,7 +339,7 @@ impl World {
                     self.accept(at);
                 }
             }
-            Command::Follow(_) if server.is_stray => {
+            Command::Follow(_) | Command::Park if server.is_stray => {
                 self.ledger.longest_stray = self.ledger.longest_stray.max(self.now - server.role_since);
                 self.seen.insert(Seen::StrayDemoted);
             }

@@ -1,4 +1,4 @@
-//! Keeps this node's data when an election waits for that, because the server may have writes that the elected one lacks.
+//! Keeps this node's data before the server syncs from a master that may lack some of its writes.
 
 use std::time::Duration;
 
@@ -59,10 +59,7 @@ impl<'a> CopyKeeper<'a> {
             return Err("the server no longer answers with that data".to_owned());
         }
         let directory = files::keep_running(node, upkeep, transaction).await?;
-        tracing::warn!(
-            directory,
-            "the server may have writes that the elected one lacks, so its files are kept"
-        );
+        tracing::warn!(directory, "the server may have writes that the master lacks, so its files are kept");
         if is_unchanged().await {
             Ok(directory)
         } else {

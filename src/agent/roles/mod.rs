@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `view` | observes the servers and their managers |
 //! | `reconcile` | corrects the roles |
+//! | `keeping` | has data kept in files before a correction would destroy it |
 //! | `role_file` | saves this server's role in its config files |
 //! | `switchover_record` | saves the successor of an unfenced switchover |
 //! | `master_moved` | runs the hook of that name after a promotion |
 
+mod keeping;
 pub(crate) mod master_moved;
 mod reconcile;
 mod role_file;
@@ -53,6 +55,8 @@ pub struct RoleReport {
     pub problem: Option<NodeProblem>,
     /// Set while no server accepts writes because the driver can't promote the elected one.
     pub failed_promotion: Option<NodeProblem>,
+    /// Set while an election waits until another server's data is kept.
+    pub awaited_copy: Option<NodeProblem>,
     /// Set while the servers replicate in a cycle. Reports are then published every second, which older sidecars need in order to
     /// detect the cycle.
     pub is_urgent: bool,

@@ -18,8 +18,7 @@ use segue_store::{
 use segue_upgrade::{
     compat::{Feature, FormatRules},
     roles::{
-        self, Action, Memory, Restarts, Situation, TIMERS, View,
-        divergence::{self, DivergedCopy, Keeping},
+        self, Action, Memory, Restarts, Situation, TIMERS, View, divergence,
         outage::Outage,
         tenure::{ServedHistory, StrayHistory},
     },
@@ -27,7 +26,7 @@ use segue_upgrade::{
     transaction::Transaction,
 };
 
-use super::{Result, Roles, outdated, require};
+use super::{Result, Roles, keeping, outdated, require};
 use crate::{
     mesh::Mesh,
     node::{EMPTY_OFFSET_MAX, Node},
@@ -62,10 +61,10 @@ impl RoleLoop<'_> {
         self.report(&view, &situation);
         OptionFuture::from(ended.map(|pause| self.mesh.record_pause(pause))).await;
         let Some(action) = action else { return Ok(()) };
-        if let Action::Promote(elected) = &action
-            && let unkept @ [_, ..] = &*divergence::unkept(&view, &self.memory, elected)
-        {
-            return self.ask_to_keep(&view, unkept, elected).await;
+        let (Action::Appoint(master) | Action::Follow(master) | Action::Promote(master)) = &action;
+        let unkept = self.copies_to_keep(&view, &action);
+        if !unkept.is_empty() {
+            return self.ask_to_keep(&view, &unkept, master).await;
         }
         // A session would close those of whoever has acted since the poll.
         self.roles.check_epoch(&view.transaction)?;
@@ -138,8 +137,19 @@ impl RoleLoop<'_> {
         self.roles.confirm(transaction).await?;
         require(self.node.is_within_lease(view.at))?;
         self.note_stray_history(&view);
-        let demoted =
-            session.as_mut().map_or_else(|| driver.follow(&dial), |opened| opened.follow(&dial)).await?;
+        let demoted = match &mut session {
+            Some(session) if self.keeps_own_writes(&view, master) => {
+                let demoted = session.follow(&parking_address()).await?;
+                if demoted.as_ref().is_some_and(|demoted| demoted.writes == Some(0))
+                    && self.node.is_within_lease(view.at)
+                {
+                    let _repeated_in_the_next_round = session.follow(&dial).await;
+                }
+                demoted
+            }
+            Some(session) => session.follow(&dial).await?,
+            None => driver.follow(&dial).await?,
+        };
         if let Some(mut session) = session
             && transaction.is_held(&self.node.name)
         {
@@ -152,8 +162,8 @@ impl RoleLoop<'_> {
             tracing::error!(
                 master = &**master,
                 writes = writes.map_or_else(|| "unknown".to_owned(), |writes| writes.to_string()),
-                "this node's server was a second master; it now replicates \
-                from the rightful one, and the writes that it accepted as a master are lost"
+                "this node's server was a second master; it is now a replica, \
+                and the rightful master lacks the writes that it accepted in that role"
             );
             self.journal(Proposal::Demoted { node: self.node.name.clone(), writes }).await;
         }
@@ -172,16 +182,6 @@ impl RoleLoop<'_> {
             branch_offset: own.branch_offset,
         };
         self.node.sightings.lock().strayed = Some((*id, stray));
-    }
-
-    /// Asks the sidecars of these nodes to keep their servers' data, unless that request is already recorded.
-    async fn ask_to_keep(&self, view: &View, nodes: &[PeerName], elected: &PeerName) -> Result {
-        for node in nodes.iter().filter(|node| divergence::recorded_copy(view, node).is_none()) {
-            let copy = DivergedCopy::due(view.server(node).ok_or_else(outdated)?, elected);
-            let request = Proposal::Diverged { transaction: view.transaction.id, node: node.clone(), copy };
-            self.mesh.propose(request).await.map_err(|_| outdated())?;
-        }
-        Ok(())
     }
 
     async fn promote(&self, before: &View, master: &PeerName) -> Result {
@@ -356,32 +356,21 @@ impl RoleLoop<'_> {
             Situation::Abandoned => format!("the switchover from {agreed} was abandoned"),
             Situation::Unfinished => format!("the switchover to {agreed} is unfinished"),
             Situation::ManagerBusy => "a manager is replacing the master".to_owned(),
-            _ => awaited_copy(view).unwrap_or_else(|| "all that answer are replicas".to_owned()),
+            _ => "all that answer are replicas".to_owned(),
         };
         let is_out = peer.is_some() || *situation != Situation::Steady && self.outage.length() >= TIMERS.poll;
         let reason = NodeProblem::NO_MASTER.into();
         let detail = format!("no server accepts writes: {why}");
         let mut report = self.roles.report.lock();
         report.problem = is_out.then_some(NodeProblem { reason, peer, detail });
-        if !matches!(situation, Situation::NoMaster(None) | Situation::Ring(None) | Situation::Unclear) {
+        let is_election = matches!(situation, Situation::NoMaster(None) | Situation::Ring(None));
+        report.awaited_copy = if is_election { keeping::awaited_copy(view) } else { None };
+        if !is_election && *situation != Situation::Unclear {
             report.failed_promotion = None;
         }
         report.is_urgent = matches!(situation, Situation::Ring(_));
         report.has_ended_ring &= view.transaction.phase.is_over() && self.memory.is_in_aftercare(view.at);
     }
-}
-
-/// Describes a copy that an election is waiting for, if there is one.
-fn awaited_copy(view: &View) -> Option<String> {
-    view.servers.keys().find_map(|node| {
-        let DivergedCopy { elected, keeping, .. } = divergence::recorded_copy(view, node)?;
-        let doubt = format!("{elected} is elected, but the server of {node} may have writes that it lacks");
-        match keeping {
-            Keeping::Due => Some(format!("{doubt}, which the sidecar of {node} has yet to keep in files")),
-            Keeping::Failed(why) => Some(format!("{doubt}, and they can't be kept in files: {why}")),
-            Keeping::Done(_) => None,
-        }
-    })
 }
 
 fn log_promotion(master: &PeerName, diverged: &[PeerName]) {

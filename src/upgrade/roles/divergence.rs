@@ -1,7 +1,8 @@
-//! Keeps an election from discarding writes.
+//! Keeps an election, or the demotion of a second master, from destroying writes.
 //!
 //! Replication can't merge two histories, so a server that has diverged from the elected one loses its own writes when it syncs. The
-//! promoting sidecar therefore records each such copy, and waits until that server's own sidecar has kept its files.
+//! promoting sidecar therefore records each such copy, and waits until that server's own sidecar has kept its files. A second master
+//! is parked for that time.
 
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
@@ -14,13 +15,13 @@ use crate::{
     steps::Timestamp,
 };
 
-/// The data of a running server, which may have writes that the elected one lacks.
+/// The data of a running server, which may have writes that the master lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DivergedCopy {
-    /// The server's replication ID and offset, which identify the data for as long as there is no master.
+    /// The server's replication ID and offset, which identify the data until it syncs.
     pub position: (String, u64),
-    /// The node whose promotion waits for this copy.
-    pub elected: PeerName,
+    /// The node that is master, or whose promotion waits for this copy.
+    pub master: PeerName,
     /// What the server's own sidecar has done about it.
     pub keeping: Keeping,
 }
@@ -37,9 +38,9 @@ pub enum Keeping {
 
 impl DivergedCopy {
     #[must_use]
-    pub fn due(server: &Server, elected: &PeerName) -> Self {
+    pub fn due(server: &Server, master: &PeerName) -> Self {
         let position = (server.history.clone(), server.offset);
-        Self { position, elected: elected.clone(), keeping: Keeping::Due }
+        Self { position, master: master.clone(), keeping: Keeping::Due }
     }
 
     #[must_use]
@@ -114,11 +115,11 @@ impl State {
         let is_over = transaction.phase.is_over();
         let Some(repairs) = transaction.repairs_mut() else { return EntryResponse::Stale };
         let is_known = repairs.diverged.get(&node).is_some_and(|known| known.position == copy.position);
-        let doubt = format!("the server may have writes that {} lacks", copy.elected);
+        let doubt = format!("the server may have writes that {} lacks", copy.master);
         let notice = match &copy.keeping {
             // Another sidecar has been quicker.
             Keeping::Due if is_known => return EntryResponse::Done,
-            Keeping::Due => format!("{doubt}, so the election waits until its files are kept"),
+            Keeping::Due => format!("{doubt}, so it doesn't sync until its files are kept"),
             Keeping::Done(directory) => {
                 if !is_over {
                     repairs.kept_files.entry(node.clone()).or_default().insert(directory.clone());

@@ -40,6 +40,9 @@ pub struct Repairs {
     /// The masters that have crashed without an append-only file, and that something else has started again.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub restarted_masters: BTreeSet<PeerName>,
+    /// The servers that were demoted as second masters, and may have accepted writes.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub second_masters: BTreeSet<PeerName>,
     /// The nodes whose files may have writes that their master lacks, and have yet to be kept.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub files_to_keep: BTreeSet<PeerName>,
@@ -61,7 +64,7 @@ pub struct Repairs {
     /// What an election needs to know about the latest master that was seen to serve.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tenure: Option<Tenure>,
-    /// The latest copy of each node that an election has waited for.
+    /// The latest copy of each node that an election or a demotion has waited for.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub diverged: BTreeMap<PeerName, DivergedCopy>,
 }

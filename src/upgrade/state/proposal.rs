@@ -72,7 +72,7 @@ pub enum Proposal {
     /// Journals that the sidecar `by` has promoted `master` because no server accepted writes, and which servers may have had other
     /// writes that are not kept.
     Promoted { master: PeerName, by: PeerName, diverged: Vec<PeerName> },
-    /// Records that an election waits for a node to keep its copy of the data, or how that has turned out.
+    /// Records that a node is to keep its copy of the data before it syncs, or how that has turned out.
     Diverged { transaction: u64, node: PeerName, copy: DivergedCopy },
     /// Journals that a node's server was demoted as a second master, with the number of write commands in its statistics if known.
     Demoted { node: PeerName, writes: Option<u64> },
@@ -167,6 +167,12 @@ impl Proposal {
                 state.note_diverged_copy(transaction, node, copy, at)
             }
             Self::Demoted { node, writes } => {
+                let running = state.transaction.as_mut().filter(|transaction| !transaction.phase.is_over());
+                if let Some(repairs) =
+                    running.and_then(|running| running.repairs_mut()).filter(|_| writes != Some(0))
+                {
+                    repairs.second_masters.insert(node.clone());
+                }
                 state.journal_demotion(node, writes, at);
                 EntryResponse::Done
             }

@@ -107,3 +107,20 @@ fn an_election_after_an_upgrade_without_hooks_keeps_the_loser_s_files() -> Resul
     diverge([(master.connect()?, master.address()), (loser.connect()?, loser.address())])?;
     assert_kept(|| loser.connect(), || site.segue(0, "upgrade report"))
 }
+
+#[test]
+fn a_second_master_s_writes_are_kept_and_cast_doubt_on_the_rollback() -> Result<()> {
+    let lab = upgraded()?;
+    let master = lab.await_in_sync()?;
+    let second = lab.sites().find(|site| site.port != master.port).context("no replica")?;
+    redis::pipe()
+        .add_command(command!("REPLICAOF", "NO", "ONE").clone())
+        .add_command(command!("SET", "stray", STRAY_VALUE).clone())
+        .exec(&mut second.connect()?)?;
+    command!("SET", "rightful", 1).exec(&mut master.connect()?)?;
+
+    assert_kept(|| second.connect(), || lab.command(&["report"]))?;
+    let result = lab.command(&["rollback", "--wait"])?;
+    ensure!(result.contains("It is not known whether data was lost: any writes that"), "{result}");
+    Ok(())
+}
