@@ -70,7 +70,7 @@ impl RoleLoop<'_> {
         self.roles.check_epoch(&view.transaction)?;
         tracing::info!(?situation, ?action, "correcting the roles of the servers");
         match &action {
-            Action::Appoint(master) => return self.roles.appoint(&view.transaction, master).await,
+            Action::Appoint(master) => return self.adopt(&view, master).await,
             Action::Follow(master) => self.follow(&view, master).await?,
             Action::Promote(master) => self.promote(&view, master).await?,
         }
@@ -124,6 +124,22 @@ impl RoleLoop<'_> {
             }
         }
         restarts
+    }
+
+    async fn adopt(&self, before: &View, master: &PeerName) -> Result {
+        let transaction = &before.transaction;
+        // A successor that can't be held accepts writes as soon as a late promotion reaches it.
+        let is_overruled = |agreed: &&PeerName| {
+            *agreed != master && transaction.is_held(agreed) && before.server(agreed).is_some()
+        };
+        if let Some((agreed, fencing)) =
+            transaction.topology.master().filter(is_overruled).zip(self.driver.fencing())
+            && fencing.open(self.node.store_of(agreed).as_ref()).await.is_ok()
+        {
+            let view = self.roles.observe(self.driver, None).await?;
+            require(roles::still_holds(&view, &self.memory, &Action::Appoint(master.clone())))?;
+        }
+        self.roles.appoint(transaction, master).await
     }
 
     async fn follow(&self, before: &View, master: &PeerName) -> Result {
