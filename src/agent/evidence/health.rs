@@ -12,14 +12,18 @@ use segue_store::{health::ServerProcess, upkeep::Upkeep};
 use segue_upgrade::{
     health::{HealthReport, commands::CommandWatch, runs_on_trial, supersedes},
     roles::TIMERS,
-    rollback::{queries::RepairQueries, repairs::ServerOutage},
+    rollback::{outages::ServerReport, queries::RepairQueries, repairs::ServerOutage},
     state::{EntryResponse, proposal::Proposal},
     steps::Generation,
     transaction::Transaction,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{mesh::Mesh, node::Node, steps::old_store::OldStore};
+use crate::{
+    mesh::Mesh,
+    node::{Node, change::restarts_server},
+    steps::old_store::OldStore,
+};
 
 const FILE: &str = "upgrade-health.json";
 /// Each comparison is a log entry, so the next one is due once the observed time has grown by a tenth, or by this much.
@@ -41,6 +45,11 @@ struct HealthRecord {
     process: Option<WatchedProcess>,
     /// The run ID of the last process whose end has been reported.
     ended_run: Option<String>,
+    /// The run ID of the server's last known process, with either release.
+    last_run: Option<String>,
+    /// Whether this sidecar process has compared that with the running one. From then on, its polls show every restart.
+    #[serde(skip)]
+    is_last_run_checked: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +109,7 @@ impl HealthWatch {
             else {
                 continue;
             };
+            self.report_missed_restart(upkeep, transaction).await;
             if !runs_on_trial(transaction, &self.node.name) {
                 if self.change(transaction, |record| record.process.take()).is_some() {
                     self.save();
@@ -109,6 +119,35 @@ impl HealthWatch {
             let round = Round { watch: self, upkeep, transaction, agreed };
             round.watch_process().await;
             round.watch_commands().await;
+        }
+    }
+
+    /// Reports a master without a log that has restarted while its sidecar was down, as with its host.
+    async fn report_missed_restart(&self, upkeep: &dyn Upkeep, transaction: &Transaction) {
+        let Self { node, mesh, .. } = self;
+        let Some(run) = node.sightings.lock().last.as_ref().and_then(|(own, _)| own.run_id.clone()) else {
+            return;
+        };
+        let (last_run, is_checked) =
+            self.change(transaction, |record| (record.last_run.clone(), record.is_last_run_checked));
+        let is_missed = !is_checked && last_run.as_ref().is_some_and(|last| *last != run);
+        let may_have_lost_writes = transaction.topology.is_master(&node.name)
+            && !restarts_server(transaction, &node.name)
+            && !upkeep.last_known().is_some_and(|known| known.has_current_log);
+        if is_missed && may_have_lost_writes {
+            let report = Proposal::Server {
+                transaction: transaction.id,
+                node: node.name.clone(),
+                report: ServerReport::Restarted,
+            };
+            if mesh.propose(report).await != Ok(EntryResponse::Done) {
+                return;
+            }
+        }
+        let is_new = last_run.as_ref() != Some(&run);
+        self.change(transaction, |record| (record.last_run, record.is_last_run_checked) = (Some(run), true));
+        if is_new {
+            self.save();
         }
     }
 

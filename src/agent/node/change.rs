@@ -1,7 +1,7 @@
 //! What a transaction means for this node's server.
 
 use segue_api::{cause_code::CauseCode, code::Code};
-use segue_core::{Protocol, Release};
+use segue_core::{PeerName, Protocol, Release};
 use segue_hosts::helper::{Request, Task};
 use segue_store::control::{DataPlan, Store};
 use segue_upgrade::{
@@ -51,6 +51,11 @@ impl Node {
             waives_access: transaction.waives(CauseCode::WIDER_ACCESS),
         }
     }
+}
+
+/// Returns whether a step is restarting a node's server.
+pub fn restarts_server(transaction: &Transaction, node: &PeerName) -> bool {
+    transaction.is_changing(node) && transaction.keeps_role(node) || transaction.keeps_down(node)
 }
 
 /// Returns whether a node that is switching to `generation` may lose what that release can't hold.

@@ -42,7 +42,7 @@ use crate::{
         supplement::{Supplement, Supplemented},
     },
     metrics::Metrics,
-    node::{Node, sightings::Expectation},
+    node::{Node, change::restarts_server, sightings::Expectation},
     roles::{Roles, master_moved::MasterMoved},
     routes::{Routes, outside_replicas::OutsideReplicas},
     translation,
@@ -345,7 +345,7 @@ impl Reporter {
         let expected = state.running().map(|running| Expectation {
             is_master: running.topology.is_master(name),
             is_held: running.is_held(name),
-            is_restarting: running.is_changing(name) && running.keeps_role(name) || running.keeps_down(name),
+            is_restarting: restarts_server(running, name),
         });
         let mut sightings = self.node.sightings.lock();
         sightings.observe(own, master, expected.unwrap_or_default(), self.node.clock.uptime());

@@ -124,3 +124,22 @@ fn a_second_master_s_writes_are_kept_and_cast_doubt_on_the_rollback() -> Result<
     ensure!(result.contains("It is not known whether data was lost: any writes that"), "{result}");
     Ok(())
 }
+
+#[test]
+fn a_master_that_restarts_from_a_snapshot_while_its_sidecar_is_down_casts_doubt_on_the_rollback() -> Result<()>
+{
+    let lab = upgraded()?;
+    let master = lab.await_in_sync()?;
+    let node = lab.nodes.iter().find(|node| node.site().is_ok_and(|site| site.port == master.port));
+    let node = node.context("the master has no sidecar")?;
+    command!("SAVE").exec(&mut master.connect()?)?;
+    node.sidecar.kill9()?;
+    ensure!(master.kill());
+    master.run("start", "", None)?;
+    node.restart_sidecar()?;
+    lab.await_in_sync()?;
+
+    let result = lab.command(&["rollback", "--wait"])?;
+    ensure!(result.contains("restarted as master without an append-only file"), "{result}");
+    Ok(())
+}
