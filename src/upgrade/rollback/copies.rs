@@ -60,6 +60,17 @@ pub(super) fn select(revival: &Revival, shard: &[PeerName]) -> Selection {
     Selection { chosen: Some(ChosenCopy { node: node.clone(), copy: copy.clone(), assurance }), doubts }
 }
 
+/// Returns the nodes whose copies can't be compared with the chosen one by offset. Once a master has lost writes, a later copy no
+/// longer includes an earlier one.
+pub(super) fn incomparable(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerName> {
+    let history = |copy: &DataCopy| copy.position.as_ref().map(|(history, _)| history.clone());
+    let is_incomparable = |(node, copy): &(&PeerName, &DataCopy)| {
+        let shares_history = history(copy).is_some() && history(copy) == history(&chosen.copy);
+        **node != chosen.node && copy.source != CopySource::Nothing && !shares_history
+    };
+    revival.copies.iter().filter(is_incomparable).map(|(node, _)| node.clone()).collect()
+}
+
 /// Returns the revival with its copies' times as they would be if all hosts had the same time of day.
 fn by_time_of_day(revival: &Revival) -> Revival {
     let mut shifted = revival.clone();

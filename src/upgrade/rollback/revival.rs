@@ -192,7 +192,7 @@ impl Transaction {
             *index = Index::new(self);
             return Progress::Overtaken;
         }
-        let Selection { chosen, doubts } = copies::select(revival, &shard);
+        let Selection { chosen, mut doubts } = copies::select(revival, &shard);
         let why = || copies::describe_doubt(revival, &shard, chosen.as_ref());
         let is_permitted = |chosen: &&ChosenCopy| {
             chosen.assurance != Assurance::Accepted
@@ -201,6 +201,10 @@ impl Transaction {
         let Some(chosen) = chosen.as_ref().filter(is_permitted).cloned() else {
             return Progress::AwaitsOperator(why());
         };
+
+        if chosen.assurance != Assurance::Complete && self.may_have_diverged(&shard) {
+            doubts.extend(copies::incomparable(revival, &chosen));
+        }
 
         let copy = copies::describe_copy(&chosen.node, &chosen.copy, revival.began_at_ms);
         self.notice(&chosen.node, format!("the shard's master is restored from {copy}"));
@@ -230,6 +234,13 @@ impl Transaction {
         self.next_term();
         *index = Index::new(self);
         Progress::Continues
+    }
+
+    /// Returns whether a master of the shard may have served without writes that another copy still has.
+    fn may_have_diverged(&self, shard: &[PeerName]) -> bool {
+        self.repairs().is_some_and(|Repairs { restarted_masters, diverged, .. }| {
+            shard.iter().any(|node| restarted_masters.contains(node) || diverged.contains_key(node))
+        })
     }
 
     fn end_revival(&mut self, revival: Revival, ended: &Progress) {

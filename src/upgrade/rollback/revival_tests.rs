@@ -88,6 +88,22 @@ fn without_proof_the_rollback_waits_for_consent_and_keeps_the_doubtful_files() {
 }
 
 #[test]
+fn an_older_copy_with_another_history_is_kept_once_a_master_has_restarted_without_its_writes() {
+    let older = DataCopy { position: Some(("other".to_owned(), 9)), written_at_ms: Some(0), ..snapshot(0) };
+    let newest = DataCopy { complete_until_ms: Some(60_000), ..memory(2) };
+    for has_restarted in [false, true] {
+        let mut window = Window::with_failed_master(&[snapshot(1), older.clone()]);
+        if has_restarted {
+            window.report(0, ServerReport::Restarted);
+        }
+        window.report(2, ServerReport::Copy { revival: 1, copy: Box::new(newest.clone()) });
+        assert_eq!(window.pending(), [(0, Step::Stop)], "the choice needs no consent");
+        let to_keep = Vec::from_iter(window.upgrade.repairs().unwrap().files_to_keep.clone());
+        assert_eq!(to_keep, Vec::from_iter(has_restarted.then(|| window.nodes[1].clone())));
+    }
+}
+
+#[test]
 fn a_running_server_that_cannot_keep_its_doubtful_data_holds_the_revival_until_that_is_waived() {
     let of_other_history = DataCopy { position: Some(("other".to_owned(), 1)), ..memory(1) };
     let mut window = Window::with_failed_master(&[snapshot(1), of_other_history, memory(2)]);
