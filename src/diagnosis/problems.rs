@@ -289,6 +289,8 @@ pub fn missing_successors(status: &UpgradeStatus) -> Vec<Cause> {
     lone_masters(&status.nodes).filter(is_moving).map(cause).collect()
 }
 
+const UNFIT_MASTER_REFUSALS: [&str; 2] = ["empty-master", "deposed-master"];
+
 /// Returns every reported problem with its remedy, except those that [`no_master`] covers.
 pub fn reported(nodes: &[UpgradeNode]) -> Vec<Cause> {
     let problems = nodes.iter().flat_map(|node| node.problems.iter().map(move |problem| (node, problem)));
@@ -296,7 +298,13 @@ pub fn reported(nodes: &[UpgradeNode]) -> Vec<Cause> {
         let (problem, remedy) = explain(&escape_control(&node.id), reported);
         Cause::new(&reported.reason, problem, remedy).on(&node.id)
     };
-    let is_shown = |problem: &NodeProblem| problem.reason != NodeProblem::NO_MASTER && !awaits_copy(problem);
+    // A refusal is reported for a minute, but these advise drastic steps, which are wrong once another master has taken over.
+    let is_outdated = |problem: &NodeProblem| {
+        UNFIT_MASTER_REFUSALS.contains(&&*problem.reason) && nodes.iter().all(|node| node.in_sync)
+    };
+    let is_shown = |problem: &NodeProblem| {
+        problem.reason != NodeProblem::NO_MASTER && !awaits_copy(problem) && !is_outdated(problem)
+    };
     problems.filter(|(_, problem)| is_shown(problem)).map(cause).collect()
 }
 
@@ -469,6 +477,16 @@ mod tests {
         status.nodes[0].problems = vec![problem_with_n2(CauseCode::ONLY_COPY.label())];
         assert!(no_master(&status).unwrap().remedy.ends_with("REPLICAOF NO ONE on the server of n2"));
         assert!(reported(&status.nodes).is_empty());
+    }
+
+    #[test]
+    fn an_empty_master_is_no_longer_shown_once_all_nodes_are_in_sync() {
+        let mut nodes = upgrading().main.nodes;
+        nodes[0].problems = vec![problem_with_n2("empty-master")];
+        for is_in_sync in [false, true] {
+            nodes.iter_mut().for_each(|node| node.in_sync = is_in_sync);
+            assert_eq!(reported(&nodes).is_empty(), is_in_sync);
+        }
     }
 
     #[test]
