@@ -498,10 +498,11 @@ impl World {
                 && self.sentinels.as_ref().is_none_or(|sentinels| sentinels.is_known_to(node))
         };
         let server = &self.servers[from];
-        let is_ahead = |other: &Server| self.ledger.common(other.data, server.data) != other.data;
-        let has_lost_writes = server.has_configured_role && self.servers.iter().any(is_ahead);
+        // Without a log, it may have to win an election.
+        let may_have_lost_writes =
+            server.has_configured_role && server.role == Role::Parked && !server.lacks_offset;
         self.setup.is_fenced()
-            && !has_lost_writes
+            && !may_have_lost_writes
             && self.is_agreed(from)
             && server.answers(self.now)
             && !matches!(server.role, Role::ReplicaOf(_))

@@ -21,7 +21,7 @@ use segue_upgrade::{
     rollback::{consent::Terms, queries::RepairQueries},
     state::{Entry, EntryResponse, proposal::Proposal},
     steps::{Generation, Timestamp},
-    transaction::{NodeState, Pause, PauseCause, Phase, Transaction},
+    transaction::{NodeState, PauseCause, Phase, Transaction},
 };
 
 use crate::{
@@ -82,9 +82,12 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
     let is_rolling_back = matches!(phase, Phase::RollingBack { .. });
     let has_noticed = world.has_noticed_bad_release();
     world.repair(at, pause.is_some());
-    let is_asked_to_start =
-        |pause: &Pause| is_rolling_back || pause.why.contains("start the master, or else this server");
-    if pause.as_ref().is_some_and(is_asked_to_start) && world.setup.bad_release.is_none() {
+    let asks_to_start = |why: &String| why.contains("start the master, or else this server");
+    let mut waits =
+        world.transaction().unwrap().pending.iter().filter_map(|pending| pending.waits_for.as_ref());
+    let is_asked_to_start = pause.as_ref().is_some_and(|pause| is_rolling_back || asks_to_start(&pause.why))
+        || world.now > world.faults.healed_at + READS_STATUS_AFTER && waits.any(asks_to_start);
+    if is_asked_to_start && world.setup.bad_release.is_none() {
         world.start_stopped_servers();
     }
     let command = match (&phase, pause) {
