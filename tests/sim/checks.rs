@@ -420,9 +420,13 @@ impl World {
 
     /// Checks that the writes which an elected server lacks are kept, if another server still has them.
     fn check_diverged_copies(&mut self, elected: usize) {
+        // A manager's failover may have left writes elsewhere while this master was suspended.
+        let is_restored =
+            self.sentinels.is_some() && self.servers[elected].has_parked && self.ledger.is_master(elected);
         let is_election = self.setup.shape.shards == 1
             && self.ledger.switching.is_none()
             && !self.servers.iter().any(|server| server.role == Role::Parked)
+            && !is_restored
             && !self.is_revived(elected);
         if !is_election || !self.setup.has(Feature::Repairs) || self.seen.contains(&Seen::PromotedByHand) {
             return;
@@ -434,9 +438,12 @@ impl World {
             {
                 continue;
             }
+            // An election doesn't wait for a server that the upgrade has stopped, so it may lose the replication lag.
+            let is_spare = self.transaction().is_some_and(|it| it.keeps_down(&self.names[at]))
+                && self.servers[elected].linked_at.is_some();
             if server.kept_files.iter().any(includes_writes) {
                 self.seen.insert(Seen::DivergedCopyKept);
-            } else if !may_finish_switchover {
+            } else if !may_finish_switchover && !is_spare {
                 return self.fail(format!("the election discards writes that {} has", self.names[at]));
             }
         }

@@ -125,6 +125,8 @@ impl Upkeep for Handle {
                 keys: server.data.offset,
                 history: label(server.history),
                 earlier_history,
+                uptime: Duration::from_millis(world.now),
+                unlinked_for: Duration::from_millis(world.now - server.linked_at.unwrap_or(0)),
                 ..Dataset::default()
             }
         };

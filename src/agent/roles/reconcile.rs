@@ -115,6 +115,10 @@ impl RoleLoop<'_> {
             if is_empty {
                 restarts.empty.insert(node.clone());
             }
+            let is_linked = view.server(&node).is_some_and(|server| server.is_linked);
+            if !is_linked && dataset.as_ref().is_some_and(|dataset| dataset.unlinked_for >= dataset.uptime) {
+                restarts.unsynced.insert(node.clone());
+            }
             if let Some(earlier) = dataset.and_then(|dataset| dataset.earlier_history) {
                 restarts.earlier_histories.insert(node.clone(), earlier);
             }

@@ -19,7 +19,7 @@ pub(super) fn elect(
     wait: Duration,
 ) -> RoleDiagnosis {
     let candidates = candidates(view);
-    if let Some(missing) = missing_node(view, agreed, &candidates) {
+    if let Some(missing) = missing_node(view, memory, agreed, &candidates) {
         return (kind(Some(missing.clone())), None);
     }
     if let Some(successor) = undecidable_successor(view, memory, agreed) {
@@ -44,14 +44,18 @@ pub(super) fn elect(
 
 /// Returns whether the agreed master has restarted without a log, and another server may have writes that it has lost.
 pub(super) fn is_outrun(view: &View, memory: &Memory, agreed: &PeerName) -> bool {
-    let Restarts { has_master_restarted, from_log, empty, earlier_histories, .. } = &memory.restarts;
+    let Restarts { empty, earlier_histories, .. } = &memory.restarts;
     let Some(master) = view.server(agreed) else { return false };
     let may_be_ahead = |(node, server): Candidate<'_>| {
         let is_related =
             server.history == master.history || earlier_histories.get(node) == Some(&master.history);
         !empty.contains(node) && (!is_related || server.offset > master.offset)
     };
-    *has_master_restarted && !from_log.contains(agreed) && candidates(view).into_iter().any(may_be_ahead)
+    has_restarted_without_log(memory, agreed) && candidates(view).into_iter().any(may_be_ahead)
+}
+
+fn has_restarted_without_log(memory: &Memory, agreed: &PeerName) -> bool {
+    memory.restarts.has_master_restarted && !memory.restarts.from_log.contains(agreed)
 }
 
 pub(super) fn candidates(view: &View) -> Vec<Candidate<'_>> {
@@ -60,10 +64,21 @@ pub(super) fn candidates(view: &View) -> Vec<Candidate<'_>> {
 }
 
 /// Returns a node that the election has to wait for, because its server may have the newest data.
-fn missing_node<'a>(view: &'a View, agreed: &PeerName, candidates: &[Candidate<'_>]) -> Option<&'a PeerName> {
-    // The upgrade stops a server while the master and the other replicas go on, so one of those has at least its data.
+fn missing_node<'a>(
+    view: &'a View,
+    memory: &Memory,
+    agreed: &PeerName,
+    candidates: &[Candidate<'_>],
+) -> Option<&'a PeerName> {
+    // The upgrade stops a server while the master and the other replicas go on. One of those has at least its data, unless they have
+    // all returned to their snapshots.
     let is_spare = |node: &PeerName| node != agreed && view.transaction.keeps_down(node);
-    let has_replica = candidates.iter().any(|(node, _)| *node != agreed && !is_spare(node));
+    let Restarts { unsynced, from_log, .. } = &memory.restarts;
+    let may_be_outdated = |replica: &PeerName| {
+        has_restarted_without_log(memory, agreed) && unsynced.contains(replica) && !from_log.contains(replica)
+    };
+    let has_replica =
+        candidates.iter().any(|(node, _)| *node != agreed && !is_spare(node) && !may_be_outdated(node));
     let is_candidate = |node: &PeerName| candidates.iter().any(|(candidate, _)| *candidate == node);
     view.servers.keys().find(|node| !(is_candidate(node) || has_replica && is_spare(node)))
 }

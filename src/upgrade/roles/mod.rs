@@ -171,6 +171,8 @@ pub struct Restarts {
     pub from_log: BTreeSet<PeerName>,
     /// Whether the agreed master's server has the role with which it has started.
     pub has_master_restarted: bool,
+    /// The servers that have not been linked to a master since their start or their last change of role.
+    pub unsynced: BTreeSet<PeerName>,
     /// The servers that are known to have no data.
     pub empty: BTreeSet<PeerName>,
     /// The replication ID that each server had before its present one, if it has kept its data across that change.

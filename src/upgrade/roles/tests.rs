@@ -442,6 +442,26 @@ fn a_server_that_the_upgrade_keeps_down_is_needed_only_without_another_replica()
 }
 
 #[test]
+fn such_a_server_is_needed_too_if_all_others_have_returned_to_their_snapshots() {
+    let situation = |unsynced: &[usize], from_log: &[usize]| {
+        let mut sidecar = Sidecar::of(1, 3);
+        sidecar.transaction.keep_down(&n(2));
+        sidecar.memory.set_restarts(Restarts {
+            has_master_restarted: true,
+            unsynced: unsynced.iter().copied().map(n).collect(),
+            from_log: from_log.iter().copied().map(n).collect(),
+            ..Restarts::default()
+        });
+        sidecar.outcome("3 - 1").0
+    };
+    assert_eq!(situation(&[1, 3], &[]), NoMaster(Some(n(2))));
+    assert_eq!(situation(&[1], &[]), NoMaster(None), "n3 has kept running");
+    for with_log in [1, 3] {
+        assert_eq!(situation(&[1, 3], &[with_log]), NoMaster(None));
+    }
+}
+
+#[test]
 fn after_an_upgrade_only_rings_and_recent_chains_are_corrected() {
     let outcome = |minutes, servers| Sidecar::of(3, 3).ended(minutes).outcome(servers);
     assert_eq!(outcome(9, "2 M 1"), (Misdirected, Some((Follow(n(2)), 0))));
