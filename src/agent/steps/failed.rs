@@ -20,7 +20,7 @@ use segue_upgrade::{
         repairs::{ChosenCopy, CopySource, DataCopy, Revival, ServerOutage},
         revival::RevivalPart,
     },
-    steps::Step,
+    steps::{Step, Timestamp},
     transaction::Transaction,
 };
 
@@ -203,7 +203,14 @@ impl StepContext<'_> {
         let needs_memory = chosen.is_some_and(|chosen| chosen.copy.source == CopySource::Memory)
             && !has_log
             && run.action.step == Step::Stop;
-        let own = match upkeep.presence().await {
+        let presence = upkeep.presence().await;
+        let is_choice_in_doubt =
+            is_failed_master && run.action.step == Step::Stop && !(self.is_chosen() && has_log);
+        if is_choice_in_doubt && presence != Presence::Answers && self.has_served_since_comparison(revival) {
+            self.report_changed_copy(revival).await;
+            return Err(StepError::waits(CauseCode::NEWEST_COPY, "the server has accepted writes meanwhile"));
+        }
+        let own = match presence {
             Presence::Answers => self.driver.status().await?,
             _ if needs_memory => {
                 return Err(StepError::fails(Code::StoreSilent, "the server has failed meanwhile"));
@@ -236,6 +243,15 @@ impl StepContext<'_> {
         run.stopped_run.clone_from(&own.run_id);
         self.prepare_stop(&own, run).await?;
         Ok(false)
+    }
+
+    /// Returns whether a supervisor has let the server accept writes since its files were compared, which its replicas may now have.
+    fn has_served_since_comparison(&self, revival: &Revival) -> bool {
+        let copy = revival.copies.get(&self.node.name).filter(|copy| copy.source != CopySource::Memory);
+        let led_at = self.node.sightings.lock().led_at;
+        let Some((copy, led_at)) = copy.zip(led_at) else { return false };
+        let compared_at = Timestamp(revival.began_at_ms.max(copy.silent_since_ms.unwrap_or_default()));
+        compared_at.after(self.node.clock.uptime().saturating_sub(led_at)) < self.mesh.now()
     }
 
     async fn kill(&self, upkeep: &dyn Upkeep, run: &mut StepRun<'_>) -> Result<(), StepError> {
