@@ -34,7 +34,11 @@ impl Round<'_> {
         let now_ms = loaded.map(|_| self.mesh.now().0);
         let leads = loaded.is_some_and(|own| own.is_master) && !self.transaction.is_held(name);
         let led_when_last_seen = sightings.last.as_ref().is_some_and(|(_, at)| sightings.led_at == Some(*at));
+        // A restart makes a master a replica too, if a switchover has edited its config.
+        let may_have_yielded = revival.master == *name && sightings.last_restart().is_none();
+        let last_status = loaded.or_else(|| sightings.last.as_ref().map(|(own, _)| own));
         Some(DataCopy {
+            yielded_to: last_status.filter(|_| may_have_yielded).and_then(|own| self.node.followed_node(own)),
             has_led_to_the_end: if loaded.is_some() { leads } else { led_when_last_seen },
             had_log: self.upkeep.last_known().is_some_and(|known| known.has_current_log),
             run: loaded.and_then(|own| own.run_id.clone()),

@@ -125,7 +125,7 @@ fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
     (!others.any(|(_, other)| may_have_led(other))).then_some(own)
 }
 
-/// Returns a server that had replaced the failed master when it began to hang. It would accept writes again if it woke up.
+/// Returns a server that may have replaced the failed master before it began to hang. It would accept writes again if it woke up.
 pub(super) fn hung_successor(revival: &Revival) -> Option<&PeerName> {
     let own = revival.copies.get(&revival.master)?;
     let hangs_as_master = |copy: &DataCopy| copy.is_hung && copy.has_led_to_the_end;
@@ -136,7 +136,9 @@ pub(super) fn hung_successor(revival: &Revival) -> Option<&PeerName> {
         } else {
             may_have_led_later(revival, node)
         };
-        hangs_as_master(copy) && is_later
+        // After a move by hand, it may have hung before its own sidecar's next poll.
+        let has_unseen_role = own.yielded_to.as_ref() == Some(node) && own.seen_at_ms > copy.seen_at_ms;
+        hangs_as_master(copy) && is_later || copy.is_hung && has_unseen_role
     };
     revival.copies.iter().find(is_successor).map(|(node, _)| node)
 }

@@ -151,6 +151,9 @@ pub struct DataCopy {
     /// Whether the server was accepting writes when the sidecar last saw it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_led_to_the_end: bool,
+    /// The node to which somebody had pointed the failed master's running server when the sidecar last saw it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub yielded_to: Option<PeerName>,
     /// Whether the server has to restart in order to serve the copy, or had better do so.
     pub restarts: bool,
     /// Why the old release can't be started on the copy.

@@ -186,7 +186,10 @@ impl Transaction {
         }
         // Only the agreed master is stopped before a promotion. A sharded cluster lets no second master accept writes.
         if let Some(successor) = copies::hung_successor(revival).filter(|_| !self.topology.has_shards()) {
-            self.notice(successor, format!("it had replaced {} as master before it hung", revival.master));
+            self.notice(
+                successor,
+                format!("it may have replaced {} as master before it hung", revival.master),
+            );
             self.topology.master_moves += 1;
             self.topology.set_master_among(&shard, successor);
             *index = Index::new(self);

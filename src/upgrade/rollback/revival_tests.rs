@@ -157,6 +157,17 @@ fn a_server_that_hangs_as_the_new_master_becomes_the_one_to_be_revived() {
 }
 
 #[test]
+fn so_does_one_that_has_hung_unseen_after_the_master_was_pointed_at_it() {
+    for (last_seen_at_ms, revived) in [(1000, 1), (3000, 0)] {
+        let yielded_to = Some(Window::new().nodes[1].clone());
+        let demoted = DataCopy { yielded_to, seen_at_ms: Some(2000), ..memory(1) };
+        let hung = DataCopy { is_hung: true, seen_at_ms: Some(last_seen_at_ms), ..snapshot(1) };
+        let window = Window::with_failed_master(&[demoted, hung, memory(1)]);
+        assert!(window.upgrade.topology.is_master(&window.nodes[revived]));
+    }
+}
+
+#[test]
 fn consent_from_before_the_failure_does_not_cover_an_unproven_copy() {
     let mut window = Window::new();
     window.roll_back(&Terms { accept_losses: true, ..Terms::default() });
