@@ -119,8 +119,11 @@ impl World {
         for action in after.unfinished().filter(|_| topology.has_shards()).filter(is_new) {
             let mut others = after.unfinished().filter(|other| other.id != action.id);
             let disturbs = [Step::MoveMaster, Step::Stop, Step::SetAside, Step::Install, Step::Start];
-            if action.step == Step::MoveMaster && others.any(|other| disturbs.contains(&other.step)) {
-                return Err(format!("{action:?} begins while a role moves or a node is down"));
+            // A server that is restarted out of turn has been down anyway.
+            let disturbance = others
+                .find(|other| disturbs.contains(&other.step) && !after.restarts_out_of_turn(&other.node));
+            if let Some(other) = disturbance.filter(|_| action.step == Step::MoveMaster) {
+                return Err(format!("{action:?} begins during {other:?}"));
             }
             let is_up = |name| topology.members.get(name).is_some_and(|member| member.reachable);
             let in_shard = |name: &&PeerName| {
