@@ -14,7 +14,7 @@ use super::causes::Cause;
 pub fn interruption(status: &FullStatus) -> Option<String> {
     let ms = status.transaction.as_ref()?.longest_pause_ms?;
     let Some(facts) = &status.facts else { return Some(format!("{ms} ms")) };
-    Some(match facts.slowest_route().filter(|route| route.probed.longest_gap_ms == ms) {
+    let measured = match facts.slowest_route().filter(|route| route.probed.longest_gap_ms == ms) {
         Some(route) => {
             let bound = if route.probed.failure.is_some() { " and counting" } else { "" };
             let is_incomplete =
@@ -25,7 +25,14 @@ pub fn interruption(status: &FullStatus) -> Option<String> {
             ))
         }
         None => format!("{ms} ms, at the servers; no probe has measured it"),
-    })
+    };
+    // The probes rest while no node is changing, and a master that doesn't answer may be serving behind a partition.
+    let caveat = if facts.failovers > 0 {
+        "; the outage before an unplanned failover may have been longer"
+    } else {
+        ""
+    };
+    Some(measured + caveat)
 }
 
 pub fn lost_writes(status: &FullStatus) -> Option<String> {

@@ -51,3 +51,14 @@ fn data_that_could_not_be_kept_is_identified() {
 fn an_upgrade_that_is_not_rolled_back_has_no_result() {
     assert_eq!(judge(&upgrading(), None), None);
 }
+
+#[test]
+fn a_failover_casts_doubt_on_the_longest_pause_too() {
+    let mut status = upgrading();
+    status.main.transaction.as_mut().unwrap().longest_pause_ms = Some(172);
+    for failovers in [0, 1] {
+        status.facts.get_or_insert_default().failovers = failovers;
+        let pause = client_impact::interruption(&status).unwrap();
+        assert_eq!(pause.ends_with("may have been longer"), failovers > 0, "{pause}");
+    }
+}
