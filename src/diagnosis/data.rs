@@ -110,7 +110,7 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
         let nodes = names(&repairs.second_masters);
         reasons.push((
             DataLoss::Unknown,
-            format!("any writes that {nodes} accepted as a second master were discarded"),
+            format!("the master lacks any writes that {nodes} accepted as a second master"),
         ));
     }
     if !repairs.unkept.is_empty() {

@@ -121,7 +121,10 @@ fn a_second_master_s_writes_are_kept_and_cast_doubt_on_the_rollback() -> Result<
 
     assert_kept(|| second.connect(), || lab.command(&["report"]))?;
     let result = lab.command(&["rollback", "--wait"])?;
-    ensure!(result.contains("It is not known whether data was lost: any writes that"), "{result}");
+    ensure!(
+        result.contains("It is not known whether data was lost: the master lacks any writes"),
+        "{result}"
+    );
     Ok(())
 }
 
