@@ -169,8 +169,14 @@ impl Round<'_> {
         let Some(running) = state.running() else { return true };
         let name = &self.node.name;
         // A server that a manager has promoted in the middle of its restart is nobody's to bring back.
-        let is_elected = running.topology.is_master(name) && !running.keeps_role(name);
-        self.failures.is_stopping.load(Relaxed) || running.keeps_down(name) && !is_elected
+        let is_elected = !running.keeps_role(name);
+        // A revival suspends the steps until it has chosen a copy. Without one, no step promotes a server that has started as a replica.
+        let is_stranded = match running.revival_of(name) {
+            Some(revival) => revival.chosen.is_none(),
+            None => self.node.sightings.lock().demoted_since.is_some(),
+        };
+        let is_left_alone = running.topology.is_master(name) && (is_elected || is_stranded);
+        self.failures.is_stopping.load(Relaxed) || running.keeps_down(name) && !is_left_alone
     }
 
     async fn outage(&self) -> Option<ServerOutage> {
