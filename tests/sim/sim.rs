@@ -100,8 +100,11 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         425_652_883,
         531_258_090,
         532_417_657,
+        817_804_550,
+        991_140_929,
         1_085_457_798,
         1_250_206_214,
+        1_406_709_676,
         1_764_491_133,
         1_843_062_679,
         2_029_928_872,
@@ -139,6 +142,7 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         3_600_017_277,
         3_619_946_708,
         3_996_329_683,
+        4_025_573_577,
     ] {
         assert_eq!(Runner::new().run(Setup::random(seed)).err(), None, "{seed}");
     }

@@ -32,13 +32,11 @@ impl Round<'_> {
         let sightings = self.node.sightings.lock().clone();
         // The last poll may be from before a switchover.
         let now_ms = loaded.map(|_| self.mesh.now().0);
-        let leads = loaded.is_some_and(|own| own.is_master) && !self.transaction.is_held(name);
+        let leads = loaded.is_some_and(|own| self.may_accept_writes(own));
         let led_when_last_seen = sightings.last.as_ref().is_some_and(|(_, at)| sightings.led_at == Some(*at));
-        // A restart makes a master a replica too, if a switchover has edited its config.
-        let may_have_yielded = revival.master == *name && sightings.last_restart().is_none();
-        let last_status = loaded.or_else(|| sightings.last.as_ref().map(|(own, _)| own));
+        let demoted = sightings.last.as_ref().filter(|_| sightings.has_yielded);
         Some(DataCopy {
-            yielded_to: last_status.filter(|_| may_have_yielded).and_then(|own| self.node.followed_node(own)),
+            yielded_to: demoted.and_then(|(own, _)| self.node.followed_node(own)),
             has_led_to_the_end: if loaded.is_some() { leads } else { led_when_last_seen },
             had_log: self.upkeep.last_known().is_some_and(|known| known.has_current_log),
             run: loaded.and_then(|own| own.run_id.clone()),
@@ -65,10 +63,16 @@ impl Round<'_> {
             && absent_since_ms.is_some_and(|since_ms| since_ms < revival.began_at_ms)
     }
 
+    /// After a switchover's commit, the release of the new master may arrive without being recorded.
+    fn may_accept_writes(&self, own: &StoreStatus) -> bool {
+        let name = &self.node.name;
+        own.is_master && (!self.transaction.is_held(name) || self.transaction.topology.is_master(name))
+    }
+
     async fn copy_in_memory(&self, own: &StoreStatus, revival: &Revival) -> Option<DataCopy> {
         let known = self.upkeep.last_known()?;
         let is_failed_master = revival.master == self.node.name;
-        if own.is_master && !self.transaction.is_held(&self.node.name) {
+        if self.may_accept_writes(own) {
             // Any other master that serves ends the revival.
             return (is_failed_master && revival.outage == ServerOutage::Failing).then(|| DataCopy {
                 source: CopySource::Memory,

@@ -18,6 +18,8 @@ pub struct Sightings {
     pub absent_since: Option<Duration>,
     /// The first of the latest polls that all found the agreed master to be a replica.
     pub demoted_since: Option<Duration>,
+    /// Whether the last status is of the agreed master, and a command has made that a replica. A restart can have the same effect.
+    pub has_yielded: bool,
     /// When the server was last seen to accept writes.
     pub led_at: Option<Duration>,
     /// When it was last seen to do so as the agreed master. A second master may never have had its shard's latest writes.
@@ -59,6 +61,8 @@ impl Sightings {
         self.absent_since = None;
         let is_demoted = expected.is_master && !own.is_master;
         self.demoted_since = is_demoted.then(|| self.demoted_since.unwrap_or(now));
+        let was_leading = self.last.as_ref().is_some_and(|(_, at)| self.led_as_agreed_at == Some(*at));
+        self.has_yielded = is_demoted && !self.is_other_process(own) && (was_leading || self.has_yielded);
         if own.is_master && !expected.is_held {
             self.led_at = Some(now);
             if expected.is_master {
@@ -137,6 +141,21 @@ mod tests {
             Duration::ZERO,
         );
         assert_eq!(sightings.last_restart(), None);
+    }
+
+    #[test]
+    fn a_master_has_yielded_only_if_the_same_process_was_seen_to_lead() {
+        let has_yielded = |polls: &[StoreStatus]| {
+            let mut sightings = Sightings::default();
+            for (second, own) in (0..).zip(polls) {
+                sightings.observe(Some(own), None, MASTER, Duration::from_secs(second));
+            }
+            sightings.has_yielded
+        };
+        let replica = |run| StoreStatus { is_master: false, ..master(run) };
+        assert!(has_yielded(&[master(1), replica(1), replica(1)]));
+        assert!(!has_yielded(&[master(1), replica(2), replica(2)]));
+        assert!(!has_yielded(&[replica(1), replica(1)]));
     }
 
     #[test]
