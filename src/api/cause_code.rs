@@ -48,7 +48,7 @@ added! {
     MEMORY = "memory": "With the new release, the master would evict keys, refuse writes or run out of memory." => "Raise `maxmemory` on every server and in its config, or delete data. To accept the consequence, run `segue upgrade waive memory`.",
     MIN_REPLICAS = "min-replicas": "Without this replica, the master would refuse writes because of `min-replicas-to-write`." => "Repair or add a replica, or lower the setting on all servers. To accept the outage, run `segue upgrade waive min-replicas`.",
     NEWEST_COPY = "newest-copy": "A shard has no master, and the rollback can't show which copy of its data is the newest."
-        => "Start the sidecars and servers in the message. To continue from the best copy, run `segue upgrade rollback --accept-losses`.",
+        => "Start the sidecars and servers in the message, or fix the step that has failed and resume. To continue from the best copy, run `segue upgrade rollback --accept-losses`.",
     ONLY_COPY = "only-copy": "A master is to restart in place, and Segue can't make sure that it will still have every write afterwards."
         => "Change the setting in the message. To accept the risk, waive `only-copy`.",
     OUTSIDE_REPLICA = "outside-replica": "A server without a sidecar replicates from a node." => "Before you finalize, upgrade it yourself or add it with `segue deploy`.",

@@ -78,6 +78,9 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
     // The status shows the refused link also while a master that keeps crashing prevents any step from timing out.
     let has_read_status = is_stalled && world.now > world.faults.healed_at + READS_STATUS_AFTER;
     let awaits_choice = world.transaction().unwrap().awaits_choice_of_copy();
+    let repairs = world.transaction().unwrap().repairs();
+    let has_failed_copy =
+        repairs.is_some_and(|all| all.revivals.iter().any(|revival| revival.has_failed_copy));
     let is_held = holding_harm(world.transaction().unwrap()).next().is_some();
     let is_rolling_back = matches!(phase, Phase::RollingBack { .. });
     let has_noticed = world.has_noticed_bad_release();
@@ -107,6 +110,7 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
         }
         _ if is_held && has_noticed == Some(false) => return Next::Wait,
         _ if is_held => return roll_back(leader, handle, &world),
+        _ if awaits_choice && has_failed_copy && world.setup.bad_release.is_none() => Command::Resume,
         // Any other failure passes, and the rollback then continues by itself.
         _ if awaits_choice && world.setup.bad_release.is_none() => return Next::Wait,
         (_, pause) if has_read_status || pause.is_some() && (is_stalled || awaits_choice) => {
