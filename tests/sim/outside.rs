@@ -154,7 +154,11 @@ impl World {
         let is_calm = self.now > self.faults.healed_at;
         let is_still_agreed =
             !is_over && self.is_agreed(node) && self.now > self.faults.healed_at + PROMOTES_AFTER;
-        let lacks_master = is_still_agreed || self.now > self.ledger.written_at + PROMOTES_AFTER;
+        // A stray master may be accepting writes meanwhile.
+        let is_still_followed =
+            is_over && self.ledger.is_master(node) && self.now > self.faults.healed_at + PROMOTES_AFTER;
+        let lacks_master =
+            is_still_agreed || is_still_followed || self.now > self.ledger.written_at + PROMOTES_AFTER;
         if is_unmanaged && is_calm && lacks_master {
             note!(self, "the operator promotes a replica");
             self.servers.iter_mut().for_each(|server| server.allow_any_promotion());

@@ -433,9 +433,12 @@ fn after_upgrade(view: &View, memory: &Memory, last_master: &PeerName) -> RoleDi
     } else if !view.is_complete {
         return (Situation::Unclear, None);
     }
+    // Any other master may then be a former one that has restarted with old data.
+    let awaits_last_master = source == Some(last_master) && view.server(last_master).is_none();
     let mut masters = view.masters();
     match (masters.next(), masters.next()) {
         _ if view.is_busy() => (Situation::ManagerBusy, None),
+        (Some(_), _) if awaits_last_master && view.decided().is_none() => (Situation::Steady, None),
         (Some(_), None) if source == view.transaction.source_of(&view.node) => (Situation::Steady, None),
         (Some(only), None) if is_recent && view.named().is_none_or(|named| named == only) => {
             (Situation::Misdirected, follow(only))

@@ -467,6 +467,7 @@ fn after_an_upgrade_only_rings_and_recent_chains_are_corrected() {
     assert_eq!(outcome(9, "2 M 1"), (Misdirected, Some((Follow(n(2)), 0))));
     assert_eq!(outcome(10, "2 M 1"), (Steady, None), "the operator may have arranged that");
     assert_eq!(outcome(0, "M 1 M"), (Steady, None));
+    assert_eq!(outcome(0, "- M 1"), (Steady, None), "n2 may have restarted with old data");
     for ring in ["2 1 1", "3 1 2", "1 1 1"] {
         assert_eq!(outcome(60, ring), (Ring(None), Some((Promote(n(1)), 5))), "{ring}");
     }
