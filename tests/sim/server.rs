@@ -210,6 +210,12 @@ pub fn at_port(port: u16) -> usize {
 }
 
 impl World {
+    /// An append-only file stores no replication ID, so a server that has loaded one invents its own.
+    pub fn replication_id(&self, at: usize) -> String {
+        let server = &self.servers[at];
+        if server.lacks_offset { format!("log {at}.{}", server.run) } else { label(server.history) }
+    }
+
     pub fn status(&self, at: usize) -> StoreStatus {
         let server = &self.servers[at];
         StoreStatus {
@@ -223,7 +229,7 @@ impl World {
                 Role::Parked => Some(parking_address()),
             },
             offset: if server.lacks_offset { 0 } else { server.data.offset },
-            replication_id: label(server.history),
+            replication_id: self.replication_id(at),
             loading: false,
             is_saving: false,
             run_id: Some(label(server.run * 16 + at as u32)),

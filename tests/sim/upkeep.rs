@@ -123,7 +123,7 @@ impl Upkeep for Handle {
             let earlier_history = server.branch_offset.map(|_| label(server.earlier_history));
             Dataset {
                 keys: server.data.offset,
-                history: label(server.history),
+                history: world.replication_id(at),
                 earlier_history,
                 uptime: Duration::from_millis(world.now),
                 unlinked_for: Duration::from_millis(world.now - server.linked_at.unwrap_or(0)),
