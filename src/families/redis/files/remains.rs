@@ -34,12 +34,7 @@ impl DataFiles {
         if !snapshot.try_exists().with_context(|| format!("cannot read {}", dir.display()))? {
             return Ok(StoredData::Nothing);
         }
-        let file = fs::metadata(&snapshot)?;
-        // The content is from the moment at which the server began to write the file.
-        let saved_at = header::saved_at_s(&snapshot)
-            .map(|at_s| SystemTime::UNIX_EPOCH + Duration::from_secs(at_s.into()));
-        let age = age(saved_at.map_or_else(|| file.modified(), Ok)?);
-        Ok(StoredData::Snapshot { age, position: header::position(&snapshot) })
+        Ok(StoredData::Snapshot { age: age(saved_at(&snapshot)?), position: header::position(&snapshot) })
     }
 
     /// Gives all data files, including those that were set aside, second names in a new directory, and returns that.
@@ -56,6 +51,15 @@ impl DataFiles {
             .with_context(|| format!("cannot link or copy the files in {}", dir.display()))?;
         Ok(Some(kept))
     }
+}
+
+/// Returns the moment at which the server began to write a snapshot. Its header has the second, and the modification time breaks the
+/// tie between servers that have saved within the same one.
+fn saved_at(snapshot: &Path) -> Result<SystemTime> {
+    let modified = fs::metadata(snapshot)?.modified()?;
+    let Some(at_s) = header::saved_at_s(snapshot) else { return Ok(modified) };
+    let second = SystemTime::UNIX_EPOCH + Duration::from_secs(at_s.into());
+    Ok(modified.clamp(second, second + Duration::from_millis(999)))
 }
 
 fn age(time: SystemTime) -> Duration {
@@ -79,6 +83,17 @@ mod tests {
         files.appends = true;
         assert!(matches!(files.examine(dir).unwrap(), StoredData::Log { .. }));
         assert!(files.examine(&dir.join("missing")).is_err(), "unknown is not empty");
+    }
+
+    #[test]
+    fn the_modification_time_counts_only_within_the_second_in_the_header() {
+        let at = |ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms);
+        let snapshot = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&snapshot, b"REDIS0009\xfa\x05ctime\xc2\x07\0\0\0").unwrap();
+        for (modified_ms, saved_ms) in [(7400, 7400), (60_000, 7999), (0, 7000)] {
+            snapshot.as_file().set_modified(at(modified_ms)).unwrap();
+            assert_eq!(saved_at(snapshot.path()).unwrap(), at(saved_ms));
+        }
     }
 
     #[test]
