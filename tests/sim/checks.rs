@@ -539,7 +539,9 @@ impl World {
         if self.servers[stopped].is_running && others < self.setup.replicas_min {
             self.seen.insert(Seen::StoppedLastReplica);
         }
-        let reconnections = self.blocked_until.iter().flatten().copied().filter(|until| *until <= self.now);
+        let thaws = self.servers.iter().map(|server| server.frozen_until);
+        let reconnections =
+            self.blocked_until.iter().flatten().copied().chain(thaws).filter(|until| *until <= self.now);
         let changes = self.servers.iter().map(|server| server.role_since).chain(reconnections);
         let changed_at = changes.fold(self.faults.armed_at, Ms::max);
         let was_observable = self.now > changed_at + STOP_TIME_MAX;
