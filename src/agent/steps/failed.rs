@@ -78,7 +78,33 @@ impl StepContext<'_> {
         if self.is_chosen() {
             self.check_chosen_files(revival, upkeep, run).await
         } else {
+            self.check_replaced_files(revival, upkeep, run).await?;
             self.depose(upkeep, run).await
+        }
+    }
+
+    /// Checks that the stopped master has left the snapshot that was compared. A supervisor may have started it just before the stop.
+    async fn check_replaced_files(
+        &self,
+        revival: &Revival,
+        upkeep: &dyn Upkeep,
+        run: &StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let compared = revival.copies.get(&self.node.name);
+        let Some(compared) =
+            compared.filter(|copy| copy.source == CopySource::Snapshot && run.action.step == Step::Stop)
+        else {
+            return Ok(());
+        };
+        match files::examine(self.node, upkeep, &self.transaction, self.old_store()).await {
+            Ok(StoredData::Snapshot { position, .. }) if position != compared.position => {
+                self.report_changed_copy(revival).await;
+                Err(StepError::waits(
+                    CauseCode::NEWEST_COPY,
+                    "the server has saved another snapshot meanwhile",
+                ))
+            }
+            _ => Ok(()),
         }
     }
 
