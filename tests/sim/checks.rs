@@ -13,6 +13,8 @@ use crate::{
     world::{Ms, World, note},
 };
 
+/// Number of writes that a master accepts between two polls.
+const WRITES_PER_POLL: u64 = 2;
 /// Time beyond `pause_time_max` within which an uncommitted switchover must be undone.
 const RESTORE_TIME_MAX: Ms = 5000;
 /// Time after which a stray master that everybody accepts counts as the real one.
@@ -384,7 +386,20 @@ impl World {
             self.seen.insert(Seen::StrayElected);
             self.forgive(at, data);
         }
-        // The same holds if a replica has been down since its master restarted without its data.
+        // Nothing identifies the history of a master that has crashed before any poll, so its writes may survive only in kept files.
+        let rightful = self.ledger.shards[shard].kept;
+        let is_kept = self.servers[before]
+            .kept_files
+            .iter()
+            .any(|copy| self.ledger.common(*copy, rightful) == rightful);
+        if is_kept
+            && (1..=WRITES_PER_POLL).contains(&self.ledger.missing(shard, data))
+            && self.ledger.common(rightful, data) != data
+        {
+            self.seen.insert(Seen::StrayElected);
+            self.forgive(at, data);
+        }
+        // Either choice also loses some if a replica has been down since its master restarted without its data.
         let is_longer = data.offset >= self.ledger.shards[shard].kept.offset;
         if is_longer && self.ledger.predates_crash(shard, data) {
             self.forgive(at, data);
