@@ -18,7 +18,7 @@ pub struct Sightings {
     pub absent_since: Option<Duration>,
     /// The first of the latest polls that all found the agreed master to be a replica.
     pub demoted_since: Option<Duration>,
-    /// Whether the last status is of the agreed master, and a command has made that a replica. A restart can have the same effect.
+    /// Whether the last status is of the agreed master, and a command, rather than a restart, has made that a replica.
     pub has_yielded: bool,
     /// When the server was last seen to accept writes.
     pub led_at: Option<Duration>,
