@@ -134,8 +134,9 @@ impl Transaction {
             return Progress::Overtaken;
         }
         if let Some(node) = chosen.filter(|node| revival.is_fenced && !self.is_changing(node)) {
-            let is_serving =
-                self.topology.members.get(node).is_some_and(|view| view.reachable && view.in_sync);
+            // A demoted master is in sync too while it replicates from a held one.
+            let is_serving = self.outage_of(node) != Some(ServerOutage::Demoted)
+                && self.topology.members.get(node).is_some_and(|view| view.reachable && view.in_sync);
             let was_restarted = revival.chosen.as_ref().is_some_and(|chosen| chosen.copy.restarts);
             if is_chosen_master && (was_restarted || is_serving) {
                 return Progress::Revived;
