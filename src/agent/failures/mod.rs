@@ -271,7 +271,8 @@ impl Round<'_> {
         }
     }
 
-    /// Has the copies compared again if this node's was chosen, and its server has restarted without it before its promotion.
+    /// Has the copies compared again if this node's was chosen, and its server has restarted without it before its promotion, or
+    /// has synced from a master that a sharded cluster has elected meanwhile.
     async fn report_lost_copy(&self) {
         let Self { node, driver, transaction, .. } = self;
         let Some(revival) =
@@ -281,7 +282,8 @@ impl Round<'_> {
         };
         let own = node.query_status(*driver, &node.name).await;
         let Some(own) = own.filter(|own| !own.is_master && !own.loading) else { return };
-        if revival.has_lost_chosen_copy(own.run_id.as_deref()) {
+        let has_other_master = own.link_up && transaction.topology.has_shards();
+        if has_other_master || revival.has_lost_chosen_copy(own.run_id.as_deref()) {
             self.report(ServerReport::CopyChanged { revival: revival.number }).await;
         } else if let Some(run) = own.run_id.filter(|_| revival.awaits_loader()) {
             self.report(ServerReport::Loaded { revival: revival.number, run }).await;
