@@ -81,6 +81,10 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
     let repairs = world.transaction().unwrap().repairs();
     let has_failed_copy =
         repairs.is_some_and(|all| all.revivals.iter().any(|revival| revival.has_failed_copy));
+    let is_master_kept_down = world.now > world.faults.healed_at + READS_STATUS_AFTER
+        && repairs.is_some_and(|all| {
+            all.revivals.iter().any(|revival| world.transaction().unwrap().is_changing(&revival.master))
+        });
     let is_held = holding_harm(world.transaction().unwrap()).next().is_some();
     let is_rolling_back = matches!(phase, Phase::RollingBack { .. });
     let has_noticed = world.has_noticed_bad_release();
@@ -111,8 +115,8 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
         _ if is_held && has_noticed == Some(false) => return Next::Wait,
         _ if is_held => return roll_back(leader, handle, &world),
         _ if awaits_choice && has_failed_copy && world.setup.bad_release.is_none() => Command::Resume,
-        // Any other failure passes, and the rollback then continues by itself.
-        _ if awaits_choice && world.setup.bad_release.is_none() => return Next::Wait,
+        // Any other failure passes, and the rollback then continues by itself, unless it was a step that has stopped the master.
+        _ if awaits_choice && world.setup.bad_release.is_none() && !is_master_kept_down => return Next::Wait,
         (_, pause) if has_read_status || pause.is_some() && (is_stalled || awaits_choice) => {
             world.operator.accepts_losses = true;
             return roll_back(leader, handle, &world);
