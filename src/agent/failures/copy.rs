@@ -157,7 +157,7 @@ impl Round<'_> {
             transaction.strategy.master_restart.is_some() && transaction.topology.is_master(&node.name);
         let is_at_risk = node.host.adapter(set_aside) == Adapter::OtherHook
             && self.is_changed()
-            && (node.has_served(transaction) || !is_in_place)
+            && (self.has_new_release() || !is_in_place)
             && data_plan(self.driver, self.node.relay.protocol(), self.transaction, self.goal())
                 == DataPlan::SetAside;
         (is_at_risk && !self.transaction.waives(CauseCode::ONLY_COPY)).then(|| {

@@ -33,7 +33,7 @@ use diverged::CopyKeeper;
 
 use crate::{
     mesh::Mesh,
-    node::{Node, change::is_rolling_back, sightings::Sightings},
+    node::{Node, change::is_rolling_back},
     steps::old_store::OldStore,
 };
 
@@ -215,18 +215,19 @@ impl Round<'_> {
             && self.transaction.is_changing(&self.node.name)
             && self.transaction.revival_of(&self.node.name).is_some_and(|revival| revival.chosen.is_some());
         let is_failing = is_being_cured || sightings.keeps_restarting(now) || self.blocks_rollback();
-        let has_new_release = self.node.has_served(self.transaction) || self.is_promoted_early(&sightings);
-        let runs_new = has_new_release && self.is_changed();
+        let runs_new = self.has_new_release() && self.is_changed();
         let is_curable = || self.obstacle().is_none();
         (is_master && runs_new && is_failing && is_curable()).then_some(ServerOutage::Failing)
     }
 
-    /// Returns whether a manager has promoted the server after its start with the new release, and before its last step.
-    fn is_promoted_early(&self, sightings: &Sightings) -> bool {
+    /// Returns whether the server has served with the new release. It can do so before its last step, after a manager's promotion or
+    /// an interrupted restart in place. A one-way master can't be taken back from there.
+    fn has_new_release(&self) -> bool {
         let Self { node, transaction, .. } = self;
-        let release = sightings.last.as_ref().and_then(|(own, _)| node.release_of(own));
-        !transaction.keeps_role(&node.name)
-            && release.is_some_and(|release| release.belongs_to(&transaction.to))
+        let release = node.sightings.lock().last.as_ref().and_then(|(own, _)| node.release_of(own));
+        let is_one_way = transaction.strategy.master_restart.is_some_and(|restart| restart.is_one_way);
+        let is_early = !is_one_way && release.is_some_and(|release| release.belongs_to(&transaction.to));
+        node.has_served(transaction) || is_early
     }
 
     fn is_reported_as_failing(&self) -> bool {
