@@ -289,11 +289,24 @@ impl World {
             Command::RewriteConfig => self.save_role(at, self.servers[at].role),
             Command::Announce => self.announce(at, sent_at),
             Command::FailOver => self.swap_with_master(at),
-            Command::TakeOver if self.servers[self.ledger.master(self.servers[at].shard)].is_master() => {}
-            Command::TakeOver => self.set_role(at, Role::Master),
+            Command::TakeOver => self.take_over(at),
         }
         if !was_open && self.servers[at].is_master() && self.servers[at].paused_until != Ms::MAX {
             self.opened_by_segue(at, sender, sent_at);
+        }
+    }
+
+    /// Promotes a cluster's replica unless its master is working. One that has hung before any sidecar saw it in that role is
+    /// replaced as in a failover.
+    fn take_over(&mut self, at: usize) {
+        let master = self.ledger.master(self.servers[at].shard);
+        let has_master = self.servers[master].is_master();
+        if has_master && (self.servers[master].answers(self.now) || self.is_agreed(master)) {
+            return;
+        }
+        self.set_role(at, Role::Master);
+        if has_master {
+            self.accept(at);
         }
     }
 
