@@ -42,16 +42,25 @@ pub(super) fn elect(
     (kind(None), action.map(|action| (action, wait)))
 }
 
-/// Returns whether the agreed master has restarted without a log, and another server may have writes that it has lost.
+/// Returns whether another server may have writes that the agreed master lacks. That master may have restarted without a log, or
+/// have got the role back from a lost successor that had already served.
 pub(super) fn is_outrun(view: &View, memory: &Memory, agreed: &PeerName) -> bool {
     let Restarts { empty, earlier_histories, .. } = &memory.restarts;
     let Some(master) = view.server(agreed) else { return false };
-    let may_be_ahead = |(node, server): Candidate<'_>| {
-        let is_related =
-            server.history == master.history || earlier_histories.get(node) == Some(&master.history);
+    let has_branched = |node: &PeerName| earlier_histories.get(node) == Some(&master.history);
+    let may_have_lost_writes = |(node, server): Candidate<'_>| {
+        let is_related = server.history == master.history || has_branched(node);
         !empty.contains(node) && (!is_related || server.offset > master.offset)
     };
-    has_restarted_without_log(memory, agreed) && candidates(view).into_iter().any(may_be_ahead)
+    let has_later_writes = |(node, server): Candidate<'_>| {
+        !server.is_master && has_branched(node) && server.offset > master.offset
+    };
+    let mut candidates = candidates(view).into_iter();
+    if has_restarted_without_log(memory, agreed) {
+        candidates.any(may_have_lost_writes)
+    } else {
+        candidates.any(has_later_writes)
+    }
 }
 
 fn has_restarted_without_log(memory: &Memory, agreed: &PeerName) -> bool {

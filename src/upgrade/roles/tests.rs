@@ -618,6 +618,13 @@ fn a_master_that_has_restarted_parked_is_restored_only_if_no_replica_is_ahead() 
 }
 
 #[test]
+fn a_parked_master_is_not_restored_over_a_replica_with_its_successor_s_writes() {
+    let branched = || Restarts { earlier_histories: [(n(3), "h".to_owned())].into(), ..Restarts::default() };
+    assert_eq!(action_after_restarts(1, "Ph50 1h50 2b58", branched()), Some(Promote(n(3))));
+    assert_eq!(action_after_restarts(1, "Ph50 1h50 2b50", branched()), Some(Promote(n(1))));
+}
+
+#[test]
 fn only_the_master_wins_an_election_by_its_log() {
     let from_log = |node| Restarts { from_log: [n(node)].into(), ..Restarts::default() };
     assert_eq!(action_after_restarts(1, "2x0 1h9 1y0", from_log(1)), Some(Promote(n(1))));
