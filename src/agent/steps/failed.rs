@@ -457,7 +457,7 @@ impl StepContext<'_> {
 
     /// Checks that the start of the server makes neither a second master nor an outdated candidate for a failover.
     pub(super) async fn clear_start(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
-        run.is_only_copy = self.is_chosen();
+        (run.is_only_copy, run.is_left_to_failover) = (self.is_chosen(), false);
         if self.is_chosen() {
             if !self.transaction.running_copies_to_keep(&self.node.name).is_empty() {
                 return Err(StepError::waits(
@@ -485,21 +485,30 @@ impl StepContext<'_> {
             return Err(StepError::waits(CauseCode::ONLY_COPY, why));
         }
         run.is_only_copy = true;
+        run.is_left_to_failover = !self.can_master_be_revived().await;
         Ok(())
     }
 
     /// Returns whether the server starts as a replica that may lack its newest data.
-    fn may_start_stale(&self, run: &StepRun<'_>) -> bool {
+    fn may_start_stale(&self) -> bool {
         let generation = self.node.target_generation(&self.transaction);
         let may_lack_data = self.data_plan(generation) == DataPlan::SetAside
             || self.transaction.restarts_out_of_turn(&self.node.name);
-        may_lack_data && !run.is_only_copy && !self.keeps_role()
+        may_lack_data && !self.is_chosen() && !self.keeps_role()
+    }
+
+    /// Returns whether the sidecar of this node's master is there to begin a revival, which compares the copies.
+    async fn can_master_be_revived(&self) -> bool {
+        let Some(master) = self.transaction.topology.master_of(&self.node.name) else { return false };
+        self.mesh.consensus.fetch_reports(Some(master)).await;
+        self.mesh.idle_reports().iter().any(|received| received.is_fresh && received.node == *master)
     }
 
     /// Returns whether the built-in start is to keep managers from promoting the server, which then doesn't depend on the sidecar.
     pub(super) fn bars_at_start(&self, run: &StepRun<'_>) -> bool {
         let (Some(upkeep), Some(old)) = (self.node.upkeep(), self.old_store()) else { return false };
-        self.may_start_stale(run)
+        self.may_start_stale()
+            && !run.is_left_to_failover
             && upkeep.expect_bar(&old.settings).unwrap_or_else(|error| {
                 tracing::warn!(%error, "a failover could promote the restarted server before it has synced");
                 false
@@ -508,8 +517,14 @@ impl StepContext<'_> {
 
     /// Keeps managers from promoting a replica that a hook has started, until it has synced.
     pub(super) async fn bar_promotion(&self, own: &StoreStatus, run: &StepRun<'_>) {
-        let is_due = self.may_start_stale(run) && !own.is_master && !own.link_up;
+        let is_due = self.may_start_stale() && !own.is_master && !own.link_up;
         let Some(upkeep) = self.node.upkeep().filter(|_| is_due) else { return };
+        // The consent is to older data. The files may have been discarded while the master was still serving.
+        let has_data =
+            async || own.loading || upkeep.dataset(None).await.is_some_and(|dataset| dataset.keys > 0);
+        if run.is_left_to_failover && has_data().await {
+            return;
+        }
         if let Err(error) = upkeep.bar_promotion().await {
             tracing::warn!(%error, "a failover could promote the restarted server before it has synced");
         }
