@@ -13,11 +13,13 @@ use super::index::Index;
 use crate::{steps::Step, transaction::Transaction};
 
 impl Transaction {
-    /// Returns whether a node's next step has to wait for other nodes. Always false in an unsharded deployment.
+    /// Returns whether a node's next step has to wait for other nodes. Without shards, only a standby that is out of
+    /// turn holds it up.
     pub(crate) fn must_wait(&self, name: &PeerName, index: &Index) -> bool {
         let next = self.nodes.get(name).and_then(|node| node.progress?.next());
         if self.topology.shard_of(name).is_none() {
-            return false;
+            let is_ahead = |standby: &PeerName| standby != name && self.next_step_of(standby).is_some();
+            return self.awaits_stop(name) && self.standby_in_forced_upgrade().is_some_and(is_ahead);
         }
         // Roles move in the order of the names, so a node that has yet to move is found soonest from the end.
         let mut others = index.batch.iter().rev().filter(|other| *other != name);
@@ -29,6 +31,11 @@ impl Transaction {
             }
             _ => false,
         }
+    }
+
+    /// Returns whether a node's server is still running, and its stop is the next step.
+    pub(crate) fn awaits_stop(&self, name: &PeerName) -> bool {
+        self.next_step_of(name) == Some(Step::Stop) && self.topology.answers(name)
     }
 
     /// Returns another node in the same shard that is down, if there is one.

@@ -299,8 +299,12 @@ impl Transaction {
         {
             self.pause_for_promoted_standby(&master);
         }
+        // A stop may have failed because the master needs a replica, which the standby can't be until it is upgraded.
+        let is_at_rest = |(name, node): (&PeerName, &NodeState)| {
+            node.progress.is_none() || node.blocked.is_some() && self.awaits_stop(name)
+        };
         // The rollback that is about to begin may still be able to use the standby.
-        if !self.is_any_in_progress(index) && self.pending.is_empty() && !self.awaits_rollback(now) {
+        if self.pending.is_empty() && self.batch_of(index).all(is_at_rest) && !self.awaits_rollback(now) {
             self.upgrade_outdated_standby(index);
         }
         // The canaries' soak goes on meanwhile.
@@ -315,7 +319,7 @@ impl Transaction {
         self.set_standby(&name, Standby::GivenUp(why));
         self.return_to_rollout();
         self.continue_at_stop(&name);
-        index.batch = vec![name];
+        *index = Index::new(self);
     }
 
     fn promoted_standby(&self) -> Option<&PeerName> {

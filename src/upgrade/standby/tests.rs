@@ -155,6 +155,24 @@ fn an_outdated_standby_is_upgraded_even_during_a_pause() {
 }
 
 #[test]
+fn an_outdated_standby_goes_ahead_of_a_replica_that_could_not_be_stopped_for_its_recovery() {
+    let mut upgrade = begin(Topology::of_nodes(3), UpgradeStrategy::default(), &["n3"]);
+    let mut is_recovering = false;
+    while let Some(action) = upgrade.pending.first().map(|pending| pending.action.clone()) {
+        let fails = action.step == if is_recovering { Step::Stop } else { Step::CatchUp };
+        is_recovering |= fails && action.id.attempt == upgrade.strategy.attempts_max;
+        let outcome = if fails { Outcome::Failed(String::new()) } else { Outcome::Done };
+        upgrade.handle(Event::Ended(action.id, outcome), NOW);
+    }
+    assert!(upgrade.nodes["n2"].blocked.is_some());
+
+    upgrade.note_outdated_standby(&"n3".into(), "an array".to_owned(), NOW);
+    upgrade.command(Command::Resume, NOW).unwrap();
+    assert_eq!(upgrade.pending.len(), 1, "only one replica is stopped at a time");
+    assert_eq!(finish_steps(&mut upgrade), "-n3 -n2 -n2 n1>n2 -n1");
+}
+
+#[test]
 fn finalize_does_not_wait_for_the_link_of_a_standby_that_newer_content_has_overtaken() {
     let mut upgrade = upgraded(Topology::of_nodes(3), &["n3"]);
     upgrade.command(Command::Finalize, NOW).unwrap();
