@@ -281,6 +281,8 @@ fn with_master(view: &View, memory: &Memory, agreed: &PeerName) -> RoleDiagnosis
     let is_successor = view.successor() == Some(&view.node);
     if view.node != *agreed && view.is_serving(&view.node) {
         let action = match (memory.origin, &view.manager) {
+            // A manager may have promoted it just before the restart, which its next hello shows.
+            (Origin::Started, _) if is_busy => Some((Action::Follow(agreed.clone()), TIMERS.grace)),
             (Origin::Started, _) => follow(agreed),
             // This server may be the rightful master, promoted by an unfenced switchover or by a failover in progress.
             _ if is_successor && !view.is_fenced || is_busy => None,

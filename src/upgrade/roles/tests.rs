@@ -257,6 +257,16 @@ fn a_former_successor_is_not_demoted_before_its_manager_could_be_heard() {
 }
 
 #[test]
+fn a_restarted_master_is_not_demoted_before_its_manager_could_be_heard() {
+    for (is_busy, wait) in [(true, 5), (false, 0)] {
+        let mut sidecar = Sidecar::of(2, 3);
+        sidecar.memory.own_run = Some(Some("before the restart".to_owned()));
+        sidecar.manager = Some(Manager { is_busy, ..Manager::default() });
+        assert_eq!(sidecar.outcome("M M 1"), (TwoMasters, Some((Follow(n(1)), wait))));
+    }
+}
+
+#[test]
 fn a_manager_that_has_missed_a_switchover_does_not_reverse_it() {
     let moved = |node| Sidecar::of(node, 3).switching().changed(RoleChange::Appoint(n(2)));
     let released = |node| moved(node).changed(RoleChange::Release(n(2)));
