@@ -206,6 +206,19 @@ fn a_mixed_cluster_goes_to_either_release_and_back_to_what_it_was() {
 }
 
 #[test]
+fn a_node_that_began_on_the_new_release_is_restarted_only_once_by_a_rollback() {
+    let mut cluster = Cluster::running(&[NEW, NEW, OLD]);
+    cluster.start(NEW, UpgradeStrategy::default()).unwrap();
+    cluster.restarted_nodes();
+    // As after a stop that a revival has begun and then withdrawn.
+    cluster.state.transaction.as_mut().unwrap().nodes.get_mut("n2").unwrap().touched = true;
+    cluster.command(ROLLBACK);
+    let last_gate = cluster.run_until("n2", Step::GateAfter);
+    cluster.complete(last_gate);
+    assert!(!cluster.transaction().nodes["n2"].touched);
+}
+
+#[test]
 fn replicas_that_can_t_sync_with_their_upgraded_master_wait_for_no_gate() {
     let mut cluster = Cluster::running(&[NEW, OLD]);
     cluster.topology.members.get_mut("n2").unwrap().in_sync = false;

@@ -100,6 +100,7 @@ impl Transaction {
         let resets_wait = self.has(Feature::ResetWaits);
         let elections_end_waits = self.has(Feature::ElectionsEndWaits);
         let awaits_touch = self.has(Feature::Refusals);
+        let has_repairs = self.has(Feature::Repairs);
         let node = self.nodes.get_mut(name)?;
         let progress = node.progress.as_mut()?;
         // During a pause, nodes that are disturbed already go on to their end, and a single node may still return to the
@@ -156,6 +157,8 @@ impl Transaction {
         node.touched |= match step {
             Step::GateBefore | Step::MoveMaster => false,
             Step::Stop => !awaits_touch,
+            // A node that has returned to the new release as its original one would be rolled back again and again.
+            Step::GateAfter => !has_repairs,
             _ => true,
         };
         Some(Some(NextStep { step, generation, new_master }))
