@@ -238,6 +238,10 @@ impl StepContext<'_> {
         }
         let own = match presence {
             Presence::Answers => self.driver.status().await?,
+            Presence::Gone if needs_memory => {
+                self.report_changed_copy(revival).await;
+                return Err(StepError::waits(CauseCode::NEWEST_COPY, "the server has crashed meanwhile"));
+            }
             _ if needs_memory => {
                 return Err(StepError::fails(Code::StoreSilent, "the server has failed meanwhile"));
             }

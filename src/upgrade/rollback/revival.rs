@@ -114,6 +114,8 @@ impl Transaction {
             format!("the master {}, so the rollback looks for the newest copy", outage.describe()),
         );
         let Some(repairs) = self.repairs_mut() else { return };
+        // A master that has been spared no longer serves, so sparing it doesn't protect anything.
+        repairs.spared.remove(&master);
         repairs.revivals_begun += 1;
         repairs.revivals.push(Revival {
             number: repairs.revivals_begun,

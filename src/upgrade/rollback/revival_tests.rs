@@ -134,6 +134,11 @@ fn a_failing_master_that_cannot_be_stopped_is_tried_again_once_the_operator_has_
     window.upgrade.handle(Event::Ended(stop, Outcome::Failed("newer content".to_owned())), NOW);
     assert_eq!(window.upgrade.revival_of(&window.nodes[0]), None);
 
+    let mut crashed = Window { upgrade: window.upgrade.clone(), nodes: window.nodes.clone() };
+    crashed.report(0, ServerReport::Outage(Some(ServerOutage::Down)));
+    crashed.report(0, ServerReport::Outage(Some(ServerOutage::Failing)));
+    assert!(crashed.upgrade.revival_of(&crashed.nodes[0]).is_some(), "it is spared only until it is down");
+
     window.roll_back(&Terms { accept_losses: true, ..Terms::default() });
     assert!(window.upgrade.revival_of(&window.nodes[0]).is_some());
 }
