@@ -417,20 +417,21 @@ impl World {
         );
         let is_over = self.transaction().is_some_and(|transaction| transaction.phase.is_over());
         let by_another = if before == at { Seen::RestoredByAnother } else { Seen::FinishedByAnother };
-        self.seen.extend(
-            match self.servers.iter().any(|server| server.role == Role::Parked)
-                || self.ledger.switching.is_some()
-            {
-                true => (sender != self.ledger.mover).then_some(by_another),
-                false if self.setup.shape.shards > 1 => None,
-                false => Some(if is_over { Seen::ElectedAfterEnd } else { Seen::Elected }),
-            },
-        );
+        self.seen.extend(match self.is_in_switchover() {
+            true => (sender != self.ledger.mover).then_some(by_another),
+            false if self.setup.shape.shards > 1 => None,
+            false => Some(if is_over { Seen::ElectedAfterEnd } else { Seen::Elected }),
+        });
         if before != at {
             self.depose(before, at);
         }
         self.servers[at].has_parked = false;
         self.ledger.set_master(shard, at);
+    }
+
+    fn is_in_switchover(&self) -> bool {
+        let is_parked_master = |server: &Server| server.role == Role::Parked && !server.is_parked_stray;
+        self.ledger.switching.is_some() || self.servers.iter().any(is_parked_master)
     }
 
     /// Checks that the writes which an elected server lacks are kept, if another server still has them.
@@ -439,8 +440,7 @@ impl World {
         let is_restored =
             self.sentinels.is_some() && self.servers[elected].has_parked && self.ledger.is_master(elected);
         let is_election = self.setup.shape.shards == 1
-            && self.ledger.switching.is_none()
-            && !self.servers.iter().any(|server| server.role == Role::Parked)
+            && !self.is_in_switchover()
             && !is_restored
             && !self.is_revived(elected);
         if !is_election || !self.setup.has(Feature::Repairs) || self.seen.contains(&Seen::PromotedByHand) {
@@ -456,9 +456,10 @@ impl World {
             // An election doesn't wait for a server that the upgrade has stopped, so it may lose the replication lag.
             let is_spare = self.transaction().is_some_and(|it| it.keeps_down(&self.names[at]))
                 && self.servers[elected].linked_at.is_some();
+            // A parked server doesn't sync, so its files may be kept later.
             if server.kept_files.iter().any(includes_writes) {
                 self.seen.insert(Seen::DivergedCopyKept);
-            } else if !may_finish_switchover && !is_spare {
+            } else if !may_finish_switchover && !is_spare && !server.is_parked_stray {
                 return self.fail(format!("the election discards writes that {} has", self.names[at]));
             }
         }

@@ -93,6 +93,8 @@ pub struct Server {
     pub saved: (Data, u32),
     /// True for a second master left over from a config file or a manager's failover. Its writes are ignored.
     pub is_stray: bool,
+    /// True while such a server is parked, so that its files can be kept.
+    pub is_parked_stray: bool,
     pub role_since: Ms,
     /// True from a switchover's demotion until that switchover has an outcome.
     pub has_parked: bool,
@@ -145,6 +147,7 @@ impl Server {
             data: Data::EMPTY,
             saved: (Data::EMPTY, 0),
             is_stray: false,
+            is_parked_stray: false,
             role_since: 0,
             has_parked: false,
             deposed_by: None,
@@ -249,7 +252,8 @@ impl World {
             self.servers[at].branch(self.ledger.new_history());
         }
         let server = &mut self.servers[at];
-        server.has_parked |= role == Role::Parked;
+        server.is_parked_stray = role == Role::Parked && server.is_stray;
+        server.has_parked |= role == Role::Parked && !server.is_stray;
         server.lacks_offset &= role != Role::Master;
         (server.role, server.role_since, server.is_linked, server.is_stray) = (role, self.now, false, false);
     }
@@ -464,7 +468,7 @@ impl World {
         (server.files, server.role_since) = (Some(server.installed), self.now);
         server.ready_at = server.frozen_until.max(self.now);
         server.has_configured_role = true;
-        server.is_stray = role == Role::Master && !was_serving;
+        (server.is_stray, server.is_parked_stray) = (role == Role::Master && !was_serving, false);
         if server.is_stray {
             self.seen.insert(Seen::StrayMaster);
         } else if role == Role::Master && !self.setup.is_durable {

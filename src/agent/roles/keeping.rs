@@ -33,14 +33,14 @@ impl RoleLoop<'_> {
         Ok(())
     }
 
-    /// Returns whether this node's server is a second master that is to be parked until its data is kept. A manager would make it
-    /// sync regardless.
+    /// Returns whether this node's server is a second master that is to be parked until its data is kept. That also applies
+    /// while `master` is silent, because the server would sync as soon as it returns. A manager would make it sync regardless.
     pub(super) fn keeps_own_writes(&self, view: &View, master: &PeerName) -> bool {
         let transaction = &view.transaction;
         let can_keep =
             transaction.repairs().is_some() && view.manager.is_none() && self.node.upkeep().is_some();
-        let serves = |node: &PeerName| view.serving().any(|serving| serving == node);
-        can_keep && serves(&view.node) && serves(master) && transaction.topology.is_master(master)
+        let is_serving = view.serving().any(|node| *node == view.node);
+        can_keep && is_serving && transaction.topology.is_master(master)
     }
 
     /// One attempt is enough, because the shard needs its replica back, and nobody should have written to a second master.
