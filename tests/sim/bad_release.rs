@@ -206,6 +206,11 @@ impl World {
         }
         self.stop(at);
         self.servers[at].is_crashed = true;
+        self.forgive_writes_without_copy(at);
+    }
+
+    /// Excuses the writes that no server of a shard has any longer.
+    pub fn forgive_writes_without_copy(&mut self, at: usize) {
         let shard = self.servers[at].shard;
         let copies = self.servers.iter().filter(|server| server.shard == shard).map(|server| server.data);
         let newest = copies.min_by_key(|data| self.ledger.missing(shard, *data)).unwrap();

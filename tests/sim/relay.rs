@@ -54,6 +54,9 @@ impl Relay for Handle {
             let is_slow = world.setup.has_slow_balancer && arguments[0] == "master_moved" && node > 0;
             let time = world.rng.u64(if is_slow { 5000..8000 } else { 10..300 });
             let stops = world.sidecars[node].hook_stops;
+            let master = world.ledger.master(world.servers[node].shard);
+            let has_other_copy =
+                arguments[0] == "set_aside" && master != node && world.servers[master].is_running;
             world.after(time, move |world| {
                 if arguments[0] == "master_moved" && world.sidecars[node].hook_stops != stops {
                     return;
@@ -62,6 +65,10 @@ impl Relay for Handle {
                 // A one-way master that comes up after its sidecar has given up is taken back like one that never did.
                 if done.send(world.run_hook(node, &arguments)) == Err(true) && is_start {
                     world.servers[node].files = None;
+                }
+                // The master has failed while the hook was running.
+                if has_other_copy && !world.servers[master].is_running {
+                    world.forgive_writes_without_copy(node);
                 }
             });
         }

@@ -1,6 +1,9 @@
 //! Finds the newest copy of a shard's data, and the copies that it isn't known to include.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use segue_core::PeerName;
 
@@ -210,14 +213,38 @@ fn estimated_time_ms(copy: &DataCopy, is_of_master: bool) -> Option<u64> {
     copy.complete_until_ms.or(copy.written_at_ms).map(|at_ms| at_ms.saturating_add(lead_ms))
 }
 
+/// Describes the kept files of servers that have been emptied since, if they may be newer than the chosen copy. They had a master to
+/// sync from at that time, but its snapshot may be older.
+pub(super) fn describe_kept_files(
+    revival: &Revival,
+    chosen: &ChosenCopy,
+    kept_files: &BTreeMap<PeerName, BTreeSet<String>>,
+) -> Vec<String> {
+    if !matches!(chosen.copy.source, CopySource::Snapshot | CopySource::Nothing) {
+        return Vec::new();
+    }
+    let is_emptied = |node| revival.copies.get(node).is_some_and(|copy| copy.source == CopySource::Nothing);
+    let mut descriptions = Vec::new();
+    for (node, directories) in kept_files.iter().filter(|(node, _)| is_emptied(*node)) {
+        descriptions
+            .extend(directories.iter().map(|directory| format!("the files in {directory} on {node}")));
+    }
+    descriptions
+}
+
 /// Explains why a revival needs the operator, with every node's copy. The text is part of the agreed state.
-pub(super) fn describe_doubt(revival: &Revival, shard: &[PeerName], chosen: Option<&ChosenCopy>) -> String {
+pub(super) fn describe_doubt(
+    revival: &Revival,
+    shard: &[PeerName],
+    chosen: Option<&ChosenCopy>,
+    kept: &[String],
+) -> String {
     let shown = by_time_of_day(revival);
     let describe = |node: &PeerName| match shown.copies.get(node) {
         Some(copy) => describe_copy(node, copy, revival.began_at_ms),
         None => format!("nothing is known of {node}, whose sidecar has not answered"),
     };
-    let candidates: Vec<_> = shard.iter().map(describe).collect();
+    let candidates: Vec<_> = shard.iter().map(describe).chain(kept.iter().cloned()).collect();
     let problem = match chosen {
         None => "the old release can't be started on any copy of its data".to_owned(),
         Some(ChosenCopy { node, copy, .. }) => hung_with_writes(revival, copy).map_or_else(

@@ -166,7 +166,7 @@ fn a_doubt_lists_every_copy_with_its_age() {
     let revival = revival(&[DataCopy::default(), log(FAILED_AT_S)]);
     let chosen = select(&revival, &shard()).chosen;
     assert_eq!(
-        describe_doubt(&revival, &shard(), chosen.as_ref()),
+        describe_doubt(&revival, &shard(), chosen.as_ref(), &[]),
         "the master n1 is down, and the copy on n2 can't be shown to be the newest. The copies: the unexamined files of n1; \
          the append-only files of n2, 1m old; nothing is known of n3, whose sidecar has not answered"
     );

@@ -88,6 +88,18 @@ fn without_proof_the_rollback_waits_for_consent_and_keeps_the_doubtful_files() {
 }
 
 #[test]
+fn a_snapshot_is_not_proven_to_be_newer_than_the_kept_files_of_an_emptied_replica() {
+    let nothing = DataCopy { source: CopySource::Nothing, ..DataCopy::default() };
+    for (own, needs_consent) in [(snapshot(1), true), (log(0), false)] {
+        let mut window = Window::with_failed_master(&[own, nothing.clone()]);
+        window.report(1, ServerReport::KeptFiles(Some("/data/kept".to_owned())));
+        window.report(2, ServerReport::Copy { revival: 1, copy: Box::new(nothing.clone()) });
+        assert_eq!(window.upgrade.awaits_choice_of_copy(), needs_consent);
+        assert_eq!(format!("{:?}", window.upgrade.paused).contains("the files in /data/kept"), needs_consent);
+    }
+}
+
+#[test]
 fn an_older_copy_with_another_history_is_kept_once_a_master_has_restarted_without_its_writes() {
     let older = DataCopy { position: Some(("other".to_owned(), 9)), written_at_ms: Some(0), ..snapshot(0) };
     let newest = DataCopy { complete_until_ms: Some(60_000), ..memory(2) };
