@@ -160,10 +160,12 @@ impl World {
         let lacks_master =
             is_still_agreed || is_still_followed || self.now > self.ledger.written_at + PROMOTES_AFTER;
         if is_unmanaged && is_calm && lacks_master {
-            note!(self, "the operator promotes a replica");
             self.servers.iter_mut().for_each(|server| server.allow_any_promotion());
-            self.fail_over(node);
-            self.faults.healed_at = self.now;
+            // The upgrade may have stopped all replicas, and then asks the operator to start one.
+            if self.fail_over(node).is_some() {
+                note!(self, "the operator has promoted a replica");
+                self.faults.healed_at = self.now;
+            }
         }
         if self.sentinels.is_some() && is_still_agreed && self.ledger.is_master(node) {
             note!(self, "the operator lets Sentinel promote a replica that has no data");
