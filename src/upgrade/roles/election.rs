@@ -57,7 +57,9 @@ pub(super) fn is_outrun(view: &View, memory: &Memory, agreed: &PeerName) -> bool
     };
     let mut candidates = candidates(view).into_iter();
     if has_restarted_without_log(memory, agreed) {
-        candidates.any(may_have_lost_writes)
+        // Without any other copy in sight, nothing shows how much it has lost.
+        let is_alone = view.servers.len() > 1 && candidates.len() == 1;
+        is_alone || candidates.any(may_have_lost_writes)
     } else {
         candidates.any(has_later_writes)
     }
