@@ -303,6 +303,10 @@ impl Round<'_> {
         }
         let Ok(_no_step) = self.failures.step.try_lock() else { return };
         let kept = files::keep_running(node, *upkeep, transaction).await.map(Some);
+        // The files of a server that has just crashed are kept by its next step.
+        if kept.is_err() && upkeep.presence().await == Presence::Gone {
+            return;
+        }
         self.report(kept.map_or_else(ServerReport::CannotKeep, ServerReport::KeptFiles)).await;
     }
 
