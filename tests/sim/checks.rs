@@ -449,8 +449,10 @@ impl World {
         let may_finish_switchover = self.transaction().is_some_and(|it| it.is_held(&self.names[elected]));
         for (at, server) in self.servers.iter().enumerate() {
             let includes_writes = |copy: &Data| self.ledger.common(*copy, server.data) == server.data;
-            if !server.answers(self.now) || server.is_master() || includes_writes(&self.servers[elected].data)
-            {
+            // Segue doesn't know a host that has replaced a forgotten one until its sidecar has joined.
+            let is_known = self.transaction().is_some_and(|it| it.nodes.contains_key(&self.names[at]));
+            let is_replica = server.answers(self.now) && !server.is_master();
+            if !is_known || !is_replica || includes_writes(&self.servers[elected].data) {
                 continue;
             }
             // An election doesn't wait for a server that the upgrade has stopped, so it may lose the replication lag.
