@@ -307,6 +307,12 @@ impl Transaction {
         {
             node.progress = Some(NodeProgress::at(Generation::New, Step::Start));
         }
+        self.unblock_nodes();
+        Ok(())
+    }
+
+    /// Lets every node try its step afresh, because a pause has ended.
+    pub(super) fn unblock_nodes(&mut self) {
         for node in self.nodes.values_mut() {
             node.blocked = None;
             if let Some(progress) = &mut node.progress {
@@ -314,7 +320,6 @@ impl Transaction {
                 progress.waits_since = None;
             }
         }
-        Ok(())
     }
 
     /// Pauses the transaction. If it is already paused, the original reason is kept, since that is the one to fix.

@@ -53,6 +53,7 @@ impl Transaction {
     /// Begins, advances and ends the revivals of a rollback.
     pub(super) fn revive_shards(&mut self, index: &mut Index, now: Timestamp) {
         self.give_up_unkept_copies();
+        let was_paused = self.paused.is_some();
         let mut awaited = None;
         for revival in self.repairs().map(|repairs| repairs.revivals.clone()).unwrap_or_default() {
             match self.advance_revival(&revival, index, now) {
@@ -65,6 +66,10 @@ impl Transaction {
             self.begin_revival(master, outage, index, now);
         }
         self.pause_for_operator(awaited);
+        // A step in another shard may have failed during the pause, which has kept its first reason.
+        if was_paused && self.paused.is_none() {
+            self.unblock_nodes();
+        }
     }
 
     /// Returns a running server in a node's shard that has failed to keep its data, with the reason.

@@ -75,6 +75,16 @@ fn a_replica_is_promoted_only_after_the_failed_master_has_been_stopped() {
 }
 
 #[test]
+fn the_end_of_a_revival_s_pause_leaves_no_node_blocked() {
+    let mut window = Window::with_failed_master(&[snapshot(1), memory(2)]);
+    window.upgrade.handle(Event::Tick, NOW.after(ANSWER_TIME_MAX));
+    assert!(window.upgrade.awaits_choice_of_copy());
+    window.upgrade.nodes.get_mut(&window.nodes[1]).unwrap().blocked = Some("its stop failed".to_owned());
+    window.report(2, ServerReport::Copy { revival: 1, copy: Box::new(memory(3)) });
+    assert!(window.upgrade.paused.is_none() && window.upgrade.nodes[&window.nodes[1]].blocked.is_none());
+}
+
+#[test]
 fn without_proof_the_rollback_waits_for_consent_and_keeps_the_doubtful_files() {
     let mut window = Window::with_failed_master(&[snapshot(1), memory(2)]);
     window.upgrade.handle(Event::Tick, NOW.after(ANSWER_TIME_MAX));
