@@ -9,7 +9,10 @@ use segue_store::{
     failure::{LastKnown, Presence, StoredData},
     upkeep::Adapter,
 };
-use segue_upgrade::rollback::repairs::{CopySource, DataCopy, Revival, ServerOutage};
+use segue_upgrade::{
+    rollback::repairs::{CopySource, DataCopy, Revival, ServerOutage},
+    steps::Generation,
+};
 
 use super::{Round, files};
 use crate::node::{EMPTY_OFFSET_MAX, change::data_plan, is_release};
@@ -104,6 +107,7 @@ impl Round<'_> {
             complete_until_ms: in_sync_at_ms.min(written_at_ms),
             is_current: known.has_current_log,
             restarts: runs_new && self.is_changed() && !has_manager && self.obstacle().is_none(),
+            has_wrong_release: runs_new != (self.goal() == Generation::New),
             ..DataCopy::default()
         })
     }

@@ -237,6 +237,14 @@ impl StepContext<'_> {
             return Err(StepError::waits(CauseCode::NEWEST_COPY, "the server has accepted writes meanwhile"));
         }
         let own = match presence {
+            // A later step is repeating the stop of a server that may be promoted at any moment.
+            Presence::Answers if chosen.is_some_and(|chosen| !chosen.copy.restarts) => {
+                self.report_changed_copy(revival).await;
+                return Err(StepError::waits(
+                    CauseCode::NEWEST_COPY,
+                    "the server was chosen to serve as it is",
+                ));
+            }
             Presence::Answers => self.driver.status().await?,
             Presence::Gone if needs_memory => {
                 self.report_changed_copy(revival).await;

@@ -156,6 +156,9 @@ pub struct DataCopy {
     pub yielded_to: Option<PeerName>,
     /// Whether the server has to restart in order to serve the copy, or had better do so.
     pub restarts: bool,
+    /// Whether the server is running, and has yet to be returned to its original release.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_wrong_release: bool,
     /// Why the old release can't be started on the copy.
     pub obstacle: Option<String>,
     /// How far the host's time of day was ahead of its sidecar's reading of the upgrade's clock, on which all the times above are.

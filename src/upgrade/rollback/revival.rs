@@ -231,6 +231,9 @@ impl Transaction {
         }
         if chosen.copy.restarts {
             self.begin_restart(&chosen.node);
+        } else if chosen.copy.has_wrong_release {
+            // Any further step would begin the restart again.
+            self.drop_restart(&chosen.node);
         } else {
             self.cancel_restart(&chosen.node);
         }
@@ -433,9 +436,12 @@ impl Transaction {
 
     /// Withdraws a node's restart, unless that has got as far as the start.
     pub(super) fn cancel_restart(&mut self, name: &PeerName) {
-        if matches!(self.next_step_of(name), Some(Step::Start | Step::CatchUp | Step::Notify)) {
-            return;
+        if !matches!(self.next_step_of(name), Some(Step::Start | Step::CatchUp | Step::Notify)) {
+            self.drop_restart(name);
         }
+    }
+
+    fn drop_restart(&mut self, name: &PeerName) {
         self.pending.retain(|pending| pending.action.node != *name);
         if let Some(node) = self.nodes.get_mut(name) {
             (node.progress, node.blocked) = (None, None);

@@ -8,7 +8,7 @@ use crate::{
         copies::tests::{log, memory, snapshot},
         outages::ServerReport,
     },
-    steps::Outcome,
+    steps::{Generation, Outcome},
 };
 
 const NOW: Timestamp = Timestamp(0);
@@ -72,6 +72,18 @@ fn a_replica_is_promoted_only_after_the_failed_master_has_been_stopped() {
     assert!(!window.upgrade.is_due_for_promotion(&window.nodes[2]));
     window.finish_step();
     assert!(window.upgrade.is_due_for_promotion(&window.nodes[2]));
+}
+
+#[test]
+fn a_replica_that_is_promoted_with_the_new_release_gives_up_its_restart() {
+    for has_wrong_release in [false, true] {
+        let mut window = Window::with_failed_master(&[snapshot(1), memory(2)]);
+        let progress = NodeProgress::at(Generation::Old, Step::Notify);
+        window.upgrade.nodes.get_mut(&window.nodes[2]).unwrap().progress = Some(progress);
+        let copy = Box::new(DataCopy { has_wrong_release, ..memory(3) });
+        window.report(2, ServerReport::Copy { revival: 1, copy });
+        assert_eq!(window.upgrade.is_changing(&window.nodes[2]), !has_wrong_release);
+    }
 }
 
 #[test]
