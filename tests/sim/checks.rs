@@ -498,10 +498,20 @@ impl World {
         if let Some((from, since)) = self.ledger.switching {
             if !self.could_restore(from) {
                 self.ledger.switching = Some((from, self.now));
-            } else if self.now > since + PAUSE_TIME_MAX + RESTORE_TIME_MAX {
+            } else if self.now > self.restore_due_since(from, since) + PAUSE_TIME_MAX + RESTORE_TIME_MAX {
                 self.fail(format!("{} is healthy and still accepts no writes", self.names[from]));
             }
         }
+    }
+
+    /// While the successor is silent, only the old master's sidecar can undo a switchover, so its stall doesn't count.
+    fn restore_due_since(&self, from: usize, began_at: Ms) -> Ms {
+        let is_silent_successor = |at: usize| {
+            !self.servers[at].answers(self.now)
+                && self.transaction().is_some_and(|it| it.is_held(&self.names[at]))
+        };
+        let thawed_at = self.sidecars[from].frozen_until.min(self.now);
+        if (0..self.servers.len()).any(is_silent_successor) { began_at.max(thawed_at) } else { began_at }
     }
 
     /// Returns whether the old master of an uncommitted switchover and a majority of the sidecars are healthy.
