@@ -85,6 +85,8 @@ pub(crate) const REFUSALS: &[Advice] = &[
     advice(&["deposed-master"], "During an upgrade, the old master has restarted as a master. The replica keeps its data.",
         "start the old master's sidecar, which demotes it, and correct the replicaof options of both servers; or, to keep the old \
          master's data instead, run REPLICAOF NO ONE on it"),
+    advice(&["restarted-master"], "During an upgrade, the master has restarted as a replica of one of its own replicas. It keeps its data.",
+        "wait until the sidecars have elected a master, or else run REPLICAOF NO ONE on it"),
     advice(&["unknown-tls"], "A container's files were converted, and its sidecar has no keys for the server's TLS link.",
         "set the variables in the message, or return to the previous image"),
     advice(&["undescribed"], "A protocol description has no replacement for a value or field.",

@@ -441,6 +441,7 @@ impl RelayContext {
     /// Sets the master on which the mesh has agreed, which links to the master prefer to any other claimant.
     #[doc(hidden)]
     pub fn set_agreed_master(&self, master: Option<PeerName>) {
+        self.unfit_masters.set_agreed(master.clone());
         self.master.set_agreed(master);
     }
 
@@ -487,7 +488,7 @@ pub fn refusal_reasons() -> impl Iterator<Item = &'static str> {
     let limits = Limit::ALL.into_iter().filter(|limit| !matches!(limit, Limit::Pipes | Limit::DialTime));
     Refusal::LABELS
         .into_iter()
-        .chain([unfit_master::EMPTY, unfit_master::DEPOSED, step_aside::UNKNOWN_TLS])
+        .chain([unfit_master::EMPTY, unfit_master::DEPOSED, unfit_master::RESTARTED, step_aside::UNKNOWN_TLS])
         .chain(RouteError::LABELS)
         .chain(TlsError::LABELS)
         .chain(limits.map(Limit::reason))

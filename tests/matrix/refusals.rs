@@ -32,7 +32,7 @@ const OBSTACLE_TIME: Duration = Duration::from_secs(8);
 const TROUBLESHOOTING: &str = include_str!("../../docs/troubleshooting.md");
 
 /// Refusal reasons that tests trigger, each with the module whose test follows the advice.
-const PROVOKED: [(&str, &str); 25] = [
+const PROVOKED: [(&str, &str); 26] = [
     ("loss", "refusals"),
     ("unknown-release", "refusals"),
     ("missing-psync", "refusals"),
@@ -49,6 +49,7 @@ const PROVOKED: [(&str, &str); 25] = [
     ("empty-master", "node::outside"),
     ("unknown-tls", "tls in tests/netns"),
     ("deposed-master", "node::outside"),
+    ("restarted-master", "node::outside"),
     ("stranger", "strangers in tests/netns"),
     ("plain-on-tls", "tls"),
     ("tls-on-plain", "tls"),

@@ -307,7 +307,7 @@ impl World {
     pub fn kill_sidecar(&mut self, node: usize, until: Ms) {
         let sidecar = &mut self.sidecars[node];
         sidecar.kills += 1;
-        (sidecar.accepts_losses, sidecar.last_known) = (false, None);
+        (sidecar.accepts_losses, sidecar.agreed_master, sidecar.last_known) = (false, None, None);
         sidecar.down_until = sidecar.down_until.max(until + self.rng.u64(..1000));
         self.sentinels.iter_mut().for_each(|sentinels| sentinels.forget(node));
     }

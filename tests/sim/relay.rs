@@ -162,7 +162,8 @@ impl Relay for Handle {
 #[async_trait]
 impl Links for Handle {
     fn inform(&self, agreed: Agreed) {
-        self.lock().sidecars[self.node].accepts_losses = agreed.accepts_losses;
+        let sidecar = &mut self.lock().sidecars[self.node];
+        (sidecar.accepts_losses, sidecar.agreed_master) = (agreed.accepts_losses, agreed.master);
     }
 
     async fn pin_release(&self, release: Option<Release>, _: String) {

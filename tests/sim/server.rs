@@ -347,6 +347,17 @@ impl World {
         }
     }
 
+    /// Returns whether a relay keeps the master, which has restarted as a replica, from syncing from another replica.
+    fn refuses_restarted_master(&self, at: usize, source: usize) -> bool {
+        let knows_master = |node: usize| {
+            let sidecar = &self.sidecars[node];
+            sidecar.is_pinned && sidecar.agreed_master.as_ref() == Some(&self.names[at])
+        };
+        let server = &self.servers[at];
+        let requests_sync = server.has_configured_role && !server.is_linked && server.data != Data::EMPTY;
+        requests_sync && !self.servers[source].is_master() && (knows_master(at) || knows_master(source))
+    }
+
     /// Lets replicas catch up, and then clients write, so that replicas usually lag behind.
     pub fn serve(&mut self) {
         for at in 0..self.servers.len() {
@@ -354,6 +365,7 @@ impl World {
             let is_translated = self.translates(master, at);
             let (replica, source) = (&self.servers[at], &self.servers[master]);
             let has_stream = is_translated
+                && !self.refuses_restarted_master(at, master)
                 && source.answers(self.now)
                 && (source.is_master() || source.is_linked && source.role != Role::ReplicaOf(at));
             let can_resume = replica.is_linked

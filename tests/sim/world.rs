@@ -94,6 +94,7 @@ pub struct Sidecar {
     /// The settings of its relay.
     pub is_pinned: bool,
     pub accepts_losses: bool,
+    pub agreed_master: Option<PeerName>,
     pub serves_fixed_address: bool,
 }
 

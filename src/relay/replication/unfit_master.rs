@@ -2,6 +2,7 @@
 //!
 //! An upgrade moves data files and changes systemd units, so a server that starts at the wrong moment may come up as an empty
 //! master. An old master whose role couldn't be saved comes up as an outdated one. The replicas then hold the only copies of the data.
+//! Conversely, a master that restarts before its role is saved would sync from one of its own replicas.
 
 use std::collections::HashMap;
 
@@ -14,6 +15,7 @@ use crate::{context::RelayContext, link::Link};
 /// The `reason` labels of the refused links.
 pub const EMPTY: &str = "empty-master";
 pub const DEPOSED: &str = "deposed-master";
+pub const RESTARTED: &str = "restarted-master";
 
 #[derive(Debug, Default)]
 pub struct UnfitMasters {
@@ -21,6 +23,13 @@ pub struct UnfitMasters {
     /// even after clients have written to it, until it restarts or syncs from another server.
     empty: Mutex<HashMap<PeerName, Dataset>>,
     deposed: Mutex<Option<PeerName>>,
+    agreed: Mutex<Option<PeerName>>,
+}
+
+impl UnfitMasters {
+    pub fn set_agreed(&self, master: Option<PeerName>) {
+        *self.agreed.lock() = master;
+    }
 }
 
 impl RelayContext {
@@ -34,7 +43,7 @@ impl RelayContext {
 /// Returns the label and the explanation for refusing a replica's sync request, if a full sync would destroy newer data.
 pub async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static str, String)> {
     let directory = &context.directory;
-    let UnfitMasters { empty, deposed } = &context.unfit_masters;
+    let UnfitMasters { empty, deposed, agreed } = &context.unfit_masters;
     let peer = link.peer(directory.own_name());
     let Some(release) = context.sessions.translation.governing_pin(peer.as_ref()) else {
         empty.lock().clear();
@@ -55,6 +64,18 @@ pub async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static st
             "{master} has restarted as a master after handing that role over, and a sync would replace the newer data of {replica}"
         );
         return Some((DEPOSED, detail));
+    }
+
+    // A replica at the end of a chain still has its link, so it would serve the sync.
+    let is_agreed = agreed.lock().as_ref() == Some(&replica) && own.keys > 0;
+    if is_agreed
+        && !directory.is_master(&master).await
+        && directory.origin(&replica).await.has_configured_role
+    {
+        let detail = format!(
+            "the master {replica} has restarted as a replica of {master}, and a sync would replace its newer data"
+        );
+        return Some((RESTARTED, detail));
     }
 
     let was_empty = empty.lock().get(&master).is_some_and(|empty| offered.descends_from(empty));

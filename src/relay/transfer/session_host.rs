@@ -166,7 +166,7 @@ impl SessionHost {
         answer
     }
 
-    /// Checks whether a sync would wipe the link's replica because its master is empty or deposed. If so, records a refusal and returns
+    /// Checks whether a sync would wipe the link's replica because its master is empty or outdated. If so, records a refusal and returns
     /// true.
     pub async fn refuses_unfit_master(&self, link: &Link) -> bool {
         let Some((reason, detail)) = unfit_master::refusal(&self.context, link).await else { return false };

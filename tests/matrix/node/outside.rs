@@ -212,14 +212,7 @@ fn a_deposed_master_that_restarts_as_a_master_does_not_overwrite_its_successor()
     site.nodes[successor].stop()?;
 
     // Configuration management restores the original roles.
-    let log = site.nodes[successor].log();
-    let link = log
-        .lines()
-        .rev()
-        .find_map(|line| line.split_once("Connecting to MASTER 127.0.0.1:"))
-        .context("no link")?
-        .1;
-    site.nodes[successor].configure(&format!("replicaof 127.0.0.1 {link}\n"))?;
+    restore_replicaof(&site.nodes[successor])?;
     fs::write(site.nodes[0].file(), original)?;
     site.nodes[successor].start(RELEASES[1], &[])?;
     // At first, its sidecar can't demote it.
@@ -228,6 +221,36 @@ fn a_deposed_master_that_restarts_as_a_master_does_not_overwrite_its_successor()
     site.nodes[0].stop()?;
     site.nodes[0].start(RELEASES[0], &[])?;
     site.nodes.iter().try_for_each(|node| await_key(node, "newest"))
+}
+
+#[test]
+fn a_master_that_restarts_as_a_replica_does_not_sync_from_the_end_of_a_chain() -> Result<()> {
+    let mut site = trio(&RELEASES, "save 900 1\n")?;
+    let successor = pause_after_the_switchover(&mut site)?;
+    let (master, middle, end) = (&site.nodes[successor], &site.nodes[3 - successor], &site.nodes[0]);
+    await_saved_role(master, false)?;
+    master.ask::<()>("SET older 1")?;
+    end.stop()?;
+    // Its sidecar can't point it at the master.
+    let port = middle.port.to_string();
+    end.start(RELEASES[1], &["--replicaof", "127.0.0.1", &port, "--rename-command", "REPLICAOF", "HIDDEN"])?;
+    await_key(end, "older")?;
+    master.ask::<()>("ACL SETUSER default -psync -sync")?;
+    master.ask::<()>("CLIENT KILL TYPE replica")?;
+    master.ask::<()>("SET newest 1")?;
+    master.stop()?;
+
+    restore_replicaof(master)?;
+    master.start(RELEASES[1], &[])?;
+    await_text(&site, "upgrade explain", "restarted-master")?;
+    site.nodes.iter().try_for_each(|node| await_key(node, "newest"))
+}
+
+/// Makes a former replica's config file point at its last master again.
+fn restore_replicaof(node: &Node) -> Result<()> {
+    let log = node.log();
+    let link = log.lines().rev().find_map(|line| line.split_once("Connecting to MASTER 127.0.0.1:"));
+    node.configure(&format!("replicaof 127.0.0.1 {}\n", link.context("no link")?.1))
 }
 
 fn await_key(node: &Node, key: &str) -> Result<()> {
