@@ -159,6 +159,9 @@ impl World {
             self.mesh.timed_out_gates.clear();
             return Ok(());
         }
+        // A revival withdraws the gates of its shard, and repeats them once that has a master.
+        let is_not_revived = |node: &PeerName| before.revival_of(node).or(after.revival_of(node)).is_none();
+        self.mesh.timed_out_gates.retain(is_not_revived);
         let (at, ended) = match entry {
             Entry::Observe { at, .. } | Entry::Tick { at } | Entry::Command { at, .. } => (*at, None),
             Entry::Ended { at, id, outcome: Outcome::Done, .. } => (*at, Some(*id)),
@@ -178,8 +181,7 @@ impl World {
         self.mesh
             .timed_out_gates
             .extend(before.unfinished().filter(given_up).map(|action| action.node.clone()));
-        // A revival withdraws the gates of its shard, and repeats them once that has a master.
-        self.mesh.timed_out_gates.retain(|node| before.revival_of(node).or(after.revival_of(node)).is_none());
+        self.mesh.timed_out_gates.retain(is_not_revived);
         let known: BTreeSet<_> = before.unfinished().map(|action| action.id).collect();
         for action in after.unfinished().filter(|action| !known.contains(&action.id)) {
             let begins_upgrade = action.step == Step::GateBefore;

@@ -144,7 +144,13 @@ impl World {
     fn receive(&mut self, node: usize, entry: Entry, answer: oneshot::Sender<EntryResponse>) {
         if !self.reaches_leader(node) {
             if !answer.is_closed() || self.rng.u8(..4) > 0 {
-                self.after(TICK, move |world| world.receive(node, entry, answer));
+                // A host that loses power also loses what it has yet to send.
+                let boots = self.sidecars[node].boots;
+                self.after(TICK, move |world| {
+                    if world.sidecars[node].boots == boots {
+                        world.receive(node, entry, answer);
+                    }
+                });
             }
             return;
         }
