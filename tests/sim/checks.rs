@@ -496,9 +496,11 @@ impl World {
             }
         }
         if let Some((from, since)) = self.ledger.switching {
+            let since = self.restore_due_since(from, since);
+            self.ledger.switching = Some((from, since));
             if !self.could_restore(from) {
                 self.ledger.switching = Some((from, self.now));
-            } else if self.now > self.restore_due_since(from, since) + PAUSE_TIME_MAX + RESTORE_TIME_MAX {
+            } else if self.now > since + PAUSE_TIME_MAX + RESTORE_TIME_MAX {
                 self.fail(format!("{} is healthy and still accepts no writes", self.names[from]));
             }
         }
