@@ -45,7 +45,7 @@ pub(super) fn elect(
 /// Returns whether another server may have writes that the agreed master lacks. That master may have restarted without a log, or
 /// have got the role back from a lost successor that had already served.
 pub(super) fn is_outrun(view: &View, memory: &Memory, agreed: &PeerName) -> bool {
-    let Restarts { empty, earlier_histories, .. } = &memory.restarts;
+    let Restarts { empty, unsynced, earlier_histories, .. } = &memory.restarts;
     let Some(master) = view.server(agreed) else { return false };
     let has_branched = |node: &PeerName| earlier_histories.get(node) == Some(&master.history);
     let may_have_lost_writes = |(node, server): Candidate<'_>| {
@@ -57,9 +57,11 @@ pub(super) fn is_outrun(view: &View, memory: &Memory, agreed: &PeerName) -> bool
     };
     let mut candidates = candidates(view).into_iter();
     if has_restarted_without_log(memory, agreed) {
-        // Without any other copy in sight, nothing shows how much it has lost.
-        let is_alone = view.servers.len() > 1 && candidates.len() == 1;
-        is_alone || candidates.any(may_have_lost_writes)
+        // A silent server may have more, unless one that has kept its data shows that nothing was lost.
+        let is_witness =
+            |(node, _): Candidate<'_>| node != agreed && !empty.contains(node) && !unsynced.contains(node);
+        let is_unproven = candidates.len() < view.servers.len() && !candidates.clone().any(is_witness);
+        is_unproven || candidates.any(may_have_lost_writes)
     } else {
         candidates.any(has_later_writes)
     }

@@ -620,6 +620,8 @@ fn a_master_that_has_restarted_parked_is_restored_only_if_no_replica_is_ahead() 
     assert_eq!(promoted("Px0 1h7 1h9", restarted()), Some(Promote(n(3))));
     assert_eq!(promoted("Ph9 1h9 -", restarted()), Some(Promote(n(1))));
     assert_eq!(promoted("Px0 - -", restarted()), None);
+    assert_eq!(promoted("Px0 1y0 -", Restarts { empty: [n(2)].into(), ..restarted() }), None);
+    assert_eq!(promoted("Ph5 1h5 -", Restarts { unsynced: [n(2)].into(), ..restarted() }), None);
     let with_successor = Restarts { earlier_histories: [(n(2), "h".to_owned())].into(), ..restarted() };
     assert_eq!(promoted("Ph50 1b50 -", with_successor), Some(Promote(n(1))));
     assert_eq!(
