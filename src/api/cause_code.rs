@@ -76,6 +76,8 @@ added! {
     STEP_TIMEOUT = "step-timeout": "A step didn't finish in time, and its sidecar reported no cause." => "Check that the node's sidecar is running, and read its log.",
     STRANDED_CLIENTS = "stranded-clients": "Some clients can reach only this server, and couldn't write while it is a replica."
         => "Start the upgrade with `--restart-master`, or give them another route. To accept their outage, waive `stranded-clients`.",
+    UNKEPT_WRITES = "unkept-writes": "A second master has been demoted, and doesn't sync until its writes are kept in files."
+        => "Fix the cause in the message; the sidecar retries every 10 s. To give up those writes, run `segue upgrade waive unkept-writes`.",
     WIDER_ACCESS = "wider-access": "The next release lacks an option, a module or an ACL rule that may restrict access."
         => "Correct or remove the line in the message. To accept the wider access, waive `wider-access`.",
 }

@@ -4,6 +4,7 @@
 //! cause without Segue are excused by [`World::forgive`]. They come from a crash without persistence, a manager's failover to a server that
 //! Segue hasn't emptied, or a config file that starts a server in the wrong role. `disk` checks that Segue leaves no such file if it can write it.
 
+use segue_api::cause_code::CauseCode;
 use segue_upgrade::{compat::Feature, roles::TIMERS, rollback::queries::RepairQueries, transaction::Phase};
 
 use crate::{
@@ -44,6 +45,7 @@ pub enum Seen {
     ShardFailover,
     StrayMaster,
     StrayDemoted,
+    StrayWritesKept,
     /// One of two servers was elected with the writes that it had accepted as a stray master.
     StrayElected,
     /// A command reached a server after its session was closed.
@@ -109,7 +111,7 @@ pub enum Seen {
 }
 
 impl Seen {
-    pub const REQUIRED: [Self; 40] = [
+    pub const REQUIRED: [Self; 41] = [
         Self::Relieved,
         Self::StandbyPromoted,
         Self::StandbyGivenUp,
@@ -145,6 +147,7 @@ impl Seen {
         Self::ShardFailover,
         Self::StrayMaster,
         Self::StrayDemoted,
+        Self::StrayWritesKept,
         Self::Fenced,
         Self::RestoredByAnother,
         Self::FinishedByAnother,
@@ -458,12 +461,30 @@ impl World {
             // An election doesn't wait for a server that the upgrade has stopped, so it may lose the replication lag.
             let is_spare = self.transaction().is_some_and(|it| it.keeps_down(&self.names[at]))
                 && self.servers[elected].linked_at.is_some();
-            // A parked server doesn't sync, so its files may be kept later.
+            // A parked server doesn't sync, so `check_parked_writes` covers it.
             if server.kept_files.iter().any(includes_writes) {
                 self.seen.insert(Seen::DivergedCopyKept);
             } else if !may_finish_switchover && !is_spare && !server.is_parked_stray {
                 return self.fail(format!("the election discards writes that {} has", self.names[at]));
             }
+        }
+    }
+
+    /// Checks that the writes of a parked stray master are kept before it syncs from a master with `data`.
+    pub fn check_parked_writes(&mut self, at: usize, data: Data) {
+        let Some(parked) = self.servers[at].parked_writes.take() else { return };
+        let includes_writes = |copy: &Data| self.ledger.common(*copy, parked) == parked;
+        // Sentinel makes a stray master sync regardless.
+        if includes_writes(&data) || !self.setup.has(Feature::Repairs) || self.sentinels.is_some() {
+            return;
+        }
+        if self.servers[at].kept_files.iter().any(includes_writes) {
+            self.seen.insert(Seen::StrayWritesKept);
+        } else if !self.transaction().is_some_and(|it| it.waives(CauseCode::UNKEPT_WRITES)) {
+            self.fail(format!(
+                "{} syncs, and the writes with which it was parked are not kept",
+                self.names[at]
+            ));
         }
     }
 

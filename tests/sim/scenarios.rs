@@ -124,6 +124,18 @@ fn a_stray_master_is_not_adopted_while_the_real_one_is_cut_off() {
 }
 
 #[test]
+fn a_stray_master_s_writes_are_kept_although_its_sidecar_dies_as_it_parks_the_server() {
+    let setup = unsaved_roles! {
+        At(Announce) => Nothing Actor, 0;
+        At(Propose) => Nothing Actor, 0;
+        At(Propose) => FreezeSidecar Actor, 2;
+        After(300) => KillServer Node(0), 0;
+        At(Park) => KillSidecar Actor, 3;
+    };
+    run(&setup, Seen::StrayWritesKept);
+}
+
+#[test]
 fn a_new_master_that_restarts_as_a_replica_is_replaced_by_the_newest() {
     for is_durable in [true, false] {
         let setup = unsaved_roles! { At(Announce) => Nothing Actor, 0; After(8000) => Reboot Master, 2; };

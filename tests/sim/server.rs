@@ -95,6 +95,8 @@ pub struct Server {
     pub is_stray: bool,
     /// True while such a server is parked, so that its files can be kept.
     pub is_parked_stray: bool,
+    /// The data with which a sidecar has parked the running process as a stray master, until it syncs.
+    pub parked_writes: Option<Data>,
     pub role_since: Ms,
     /// True from a switchover's demotion until that switchover has an outcome.
     pub has_parked: bool,
@@ -148,6 +150,7 @@ impl Server {
             saved: (Data::EMPTY, 0),
             is_stray: false,
             is_parked_stray: false,
+            parked_writes: None,
             role_since: 0,
             has_parked: false,
             deposed_by: None,
@@ -253,6 +256,11 @@ impl World {
         }
         let server = &mut self.servers[at];
         server.is_parked_stray = role == Role::Parked && server.is_stray;
+        match role {
+            Role::Parked if server.is_stray => server.parked_writes = Some(server.data),
+            Role::Master => server.parked_writes = None,
+            Role::Parked | Role::ReplicaOf(_) => {}
+        }
         server.has_parked |= role == Role::Parked && !server.is_stray;
         server.lacks_offset &= role != Role::Master;
         (server.role, server.role_since, server.is_linked, server.is_stray) = (role, self.now, false, false);
@@ -394,6 +402,7 @@ impl World {
                 }
                 self.seen.extend((is_misled && is_replaced).then_some(Seen::SyncedFromHeld));
                 (self.servers[at].lacks_offset, self.servers[at].is_emptied) = (false, false);
+                self.check_parked_writes(at, data);
                 if is_replaced {
                     self.check_full_sync(at, master);
                     (self.servers[at].saved, self.servers[at].branch_offset) = ((data, history), None);
@@ -441,6 +450,7 @@ impl World {
             (self.servers[at].data, self.servers[at].history) = self.servers[at].saved;
             if self.rng.bool() { self.lose_data(at) } else { self.lose_by_crash(at) }
         }
+        self.servers[at].parked_writes = None;
         self.stop(at);
         self.servers[at].is_crashed = true;
         self.restart_after(at, down_for);

@@ -94,7 +94,7 @@ checks! { Method;
 }
 
 /// The conditions that can be waived, but have no check of their own in the preflight.
-pub(super) const GATE_WAIVERS: [(CauseCode, &str); 9] = [
+pub(super) const GATE_WAIVERS: [(CauseCode, &str); 10] = [
     (
         CauseCode::SERVER_CRASHED,
         "The upgrade continues, and can be finalized, although upgraded servers crash.",
@@ -110,6 +110,10 @@ pub(super) const GATE_WAIVERS: [(CauseCode, &str); 9] = [
     (
         CauseCode::DATA_MISSING,
         "A master that has restarted in place goes on without the keys that it hasn't loaded.",
+    ),
+    (
+        CauseCode::UNKEPT_WRITES,
+        "A second master whose writes can't be kept in files syncs anyway, and loses them.",
     ),
     (
         CauseCode::ROUTE_BROKEN,

@@ -99,7 +99,6 @@ impl Failures {
             };
             let round = Round { failures: self, node, mesh, driver, upkeep, transaction };
             round.report_served_history().await;
-            round.report_stray_history().await;
             round.report_restart(&mut judged_restart).await;
             round.report_outage().await;
             let is_awaited =
@@ -127,17 +126,6 @@ impl Round<'_> {
         let news = seen.filter(|(id, served)| *id == transaction.id && served.is_news(transaction));
         if let Some(((_, served), master)) = news.zip(transaction.topology.master()) {
             report_about(master, mesh, transaction, ServerReport::Served(served)).await;
-        }
-    }
-
-    /// Records the history of a demoted second master, so that it can't win an election before the server has synced.
-    async fn report_stray_history(&self) {
-        let Self { node, transaction, .. } = self;
-        let seen = node.sightings.lock().strayed.clone();
-        if let Some((_, stray)) =
-            seen.filter(|(id, stray)| *id == transaction.id && stray.is_news(transaction))
-        {
-            self.report(ServerReport::Strayed(stray)).await;
         }
     }
 

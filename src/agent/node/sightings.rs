@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use segue_store::driver::StoreStatus;
-use segue_upgrade::roles::tenure::{ServedHistory, StrayHistory};
+use segue_upgrade::roles::tenure::ServedHistory;
 
 /// Number of restarts within [`RESTARTS_PERIOD`] from which a master counts as crashing repeatedly.
 const RESTARTS_MAX: usize = 3;
@@ -28,8 +28,6 @@ pub struct Sightings {
     pub followed: Option<(Duration, Option<String>)>,
     /// The last poll that found the agreed master accepting writes, with the ID of the transaction.
     pub served: Option<(u64, ServedHistory)>,
-    /// The last demotion of the server as a second master, with the ID of the transaction.
-    pub strayed: Option<(u64, StrayHistory)>,
     /// The latest times at which the master has come back although no step had stopped it.
     restarts: VecDeque<Duration>,
 }

@@ -119,6 +119,7 @@ impl Reporter {
         let no_master = self.sources.roles.report.lock().problem.clone();
         let failed_promotion = self.sources.roles.report.lock().failed_promotion.clone();
         let awaited_copy = self.sources.roles.report.lock().awaited_copy.clone();
+        let unkept_writes = self.sources.roles.report.lock().unkept_writes.clone();
         let login_rejected = self.node.relay.rejects_login(&self.node.name).then(|| NodeProblem {
             reason: NodeProblem::LOGIN_REJECTED.to_owned(),
             peer: None,
@@ -134,6 +135,7 @@ impl Reporter {
             .chain(no_master)
             .chain(failed_promotion)
             .chain(awaited_copy)
+            .chain(unkept_writes)
             .chain(rules_missing)
             .chain(own.and_then(|own| self.failing_save(own)))
             .chain(misled)

@@ -6,31 +6,46 @@ use segue_upgrade::{
     roles::{
         Action, View,
         divergence::{self, DivergedCopy, Keeping},
+        tenure::StrayHistory,
     },
     rollback::queries::RepairQueries,
-    state::proposal::Proposal,
+    state::{EntryResponse, proposal::Proposal},
 };
 
-use super::{Result, outdated, reconcile::RoleLoop};
+use super::{Result, Roles, outdated, reconcile::RoleLoop, require};
 
-impl RoleLoop<'_> {
-    /// Returns the nodes whose data has to be kept before `action`.
-    pub(super) fn copies_to_keep(&self, view: &View, action: &Action) -> Vec<PeerName> {
-        match action {
-            Action::Promote(elected) => divergence::unkept(view, &self.memory, elected),
-            Action::Follow(_) if self.is_parked_with_own_writes(view) => vec![view.node.clone()],
-            Action::Follow(_) | Action::Appoint(_) => Vec::new(),
-        }
-    }
-
+impl Roles {
     /// Asks the sidecars of these nodes to keep their servers' data, unless that request is already recorded.
-    pub(super) async fn ask_to_keep(&self, view: &View, nodes: &[PeerName], master: &PeerName) -> Result {
+    async fn ask_to_keep(&self, view: &View, nodes: &[PeerName], master: &PeerName) -> Result {
         for node in nodes.iter().filter(|node| divergence::recorded_copy(view, node).is_none()) {
             let copy = DivergedCopy::due(view.server(node).ok_or_else(outdated)?, master);
             let request = Proposal::Diverged { transaction: view.transaction.id, node: node.clone(), copy };
             self.mesh.propose(request).await.map_err(|_| outdated())?;
         }
         Ok(())
+    }
+
+    /// Has this node's data kept if its server is a parked second master.
+    pub(super) async fn ask_to_keep_own_writes(&self, view: &View) -> Result {
+        match view.transaction.topology.master().filter(|_| divergence::has_unkept_writes(view)) {
+            Some(master) => self.ask_to_keep(view, std::slice::from_ref(&view.node), master).await,
+            None => Ok(()),
+        }
+    }
+}
+
+impl RoleLoop<'_> {
+    /// Returns whether `action` has to wait until some server's data is kept.
+    pub(super) async fn awaits_kept_copies(&self, view: &View, action: &Action) -> Result<bool> {
+        match action {
+            Action::Promote(elected) => {
+                let unkept = divergence::unkept(view, &self.memory, elected);
+                self.roles.ask_to_keep(view, &unkept, elected).await?;
+                Ok(!unkept.is_empty())
+            }
+            Action::Follow(_) => Ok(divergence::has_unkept_writes(view)),
+            Action::Appoint(_) => Ok(false),
+        }
     }
 
     /// Returns whether this node's server is a second master that is to be parked until its data is kept. That also applies
@@ -43,18 +58,37 @@ impl RoleLoop<'_> {
         can_keep && is_serving && transaction.topology.is_master(master)
     }
 
-    /// One attempt is enough, because the shard needs its replica back, and nobody should have written to a second master.
-    fn is_parked_with_own_writes(&self, view: &View) -> bool {
-        let Some(own) = view.server(&view.node).filter(|own| own.is_parked) else { return false };
-        let strayed = self.node.sightings.lock().strayed.clone();
-        match divergence::recorded_copy(view, &view.node) {
-            Some(copy) => copy.keeping == Keeping::Due,
-            None => {
-                view.transaction.repairs().is_some()
-                    && strayed.is_some_and(|(_, stray)| stray.history == own.history)
-            }
-        }
+    /// Records this node's server in the agreed state if it is a second master. That has to precede the demotion, because nothing
+    /// on the server shows afterwards why it is parked, or whether it was the rightful master.
+    pub(super) async fn announce_demotion(&self, view: &View, is_parked: bool) -> Result {
+        let View { node, transaction, .. } = view;
+        // The agreed master is demoted only for a successor that the agreed state doesn't have yet.
+        let is_expected = transaction.topology.is_master(node) || transaction.is_held(node);
+        let own = view.server(node).filter(|own| own.is_master && !is_expected);
+        let Some(own) = own.filter(|_| transaction.repairs().is_some()) else { return Ok(()) };
+        let stray = StrayHistory {
+            master_moves: transaction.topology.master_moves,
+            history: own.history.clone(),
+            branch_offset: own.branch_offset,
+        };
+        let announcement =
+            Proposal::Strayed { transaction: transaction.id, node: node.clone(), stray, is_parked };
+        require(self.mesh.propose(announcement).await == Ok(EntryResponse::Done))?;
+        self.roles.check_epoch(transaction)
     }
+}
+
+/// Describes why this node's server stays parked, if an attempt to keep its writes has failed.
+pub fn unkept_writes(view: &View) -> Option<NodeProblem> {
+    let copy = divergence::recorded_copy(view, &view.node).filter(|_| divergence::has_unkept_writes(view))?;
+    let Keeping::Failed(why) = &copy.keeping else { return None };
+    Some(NodeProblem {
+        reason: CauseCode::UNKEPT_WRITES.to_string(),
+        peer: None,
+        detail: format!(
+            "the server was a second master, and the writes that it accepted can't be kept in files: {why}"
+        ),
+    })
 }
 
 /// Describes a copy that an election is waiting for, if there is one. The problem's peer is the elected node.

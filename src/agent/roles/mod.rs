@@ -9,7 +9,7 @@
 //! | `switchover_record` | saves the successor of an unfenced switchover |
 //! | `master_moved` | runs the hook of that name after a promotion |
 
-mod keeping;
+pub(crate) mod keeping;
 pub(crate) mod master_moved;
 mod reconcile;
 mod role_file;
@@ -57,6 +57,8 @@ pub struct RoleReport {
     pub failed_promotion: Option<NodeProblem>,
     /// Set while an election waits until another server's data is kept.
     pub awaited_copy: Option<NodeProblem>,
+    /// Set while this node's server stays parked, because the writes that it accepted as a second master can't be kept.
+    pub unkept_writes: Option<NodeProblem>,
     /// Set while the servers replicate in a cycle. Reports are then published every second, which older sidecars need in order to
     /// detect the cycle.
     pub is_urgent: bool,

@@ -18,9 +18,8 @@ use segue_store::{
 use segue_upgrade::{
     compat::{Feature, FormatRules},
     roles::{
-        self, Action, Memory, Restarts, Situation, TIMERS, View, divergence,
-        outage::Outage,
-        tenure::{ServedHistory, StrayHistory},
+        self, Action, Memory, Restarts, Situation, TIMERS, View, divergence, outage::Outage,
+        tenure::ServedHistory,
     },
     state::{authority::RoleChange, proposal::Proposal},
     transaction::Transaction,
@@ -60,11 +59,10 @@ impl RoleLoop<'_> {
         let ended = has_leader.then(|| self.outage.observe(&view, self.node.clock.uptime())).flatten();
         self.report(&view, &situation);
         OptionFuture::from(ended.map(|pause| self.mesh.record_pause(pause))).await;
+        self.roles.ask_to_keep_own_writes(&view).await?;
         let Some(action) = action else { return Ok(()) };
-        let (Action::Appoint(master) | Action::Follow(master) | Action::Promote(master)) = &action;
-        let unkept = self.copies_to_keep(&view, &action);
-        if !unkept.is_empty() {
-            return self.ask_to_keep(&view, &unkept, master).await;
+        if self.awaits_kept_copies(&view, &action).await? {
+            return Ok(());
         }
         // A session would close those of whoever has acted since the poll.
         self.roles.check_epoch(&view.transaction)?;
@@ -155,10 +153,12 @@ impl RoleLoop<'_> {
         let view = self.roles.observe(driver, only).await?;
         require(roles::still_holds(&view, &self.memory, &Action::Follow(master.clone())))?;
         self.roles.confirm(transaction).await?;
+        require(!divergence::has_unkept_writes(&view))?;
+        let parks = session.is_some() && self.keeps_own_writes(&view, master);
+        self.announce_demotion(&view, parks).await?;
         require(self.node.is_within_lease(view.at))?;
-        self.note_stray_history(&view);
         let demoted = match &mut session {
-            Some(session) if self.keeps_own_writes(&view, master) => {
+            Some(session) if parks => {
                 let demoted = session.follow(&parking_address()).await?;
                 if demoted.as_ref().is_some_and(|demoted| demoted.writes == Some(0))
                     && self.node.is_within_lease(view.at)
@@ -188,20 +188,6 @@ impl RoleLoop<'_> {
             self.journal(Proposal::Demoted { node: self.node.name.clone(), writes }).await;
         }
         Ok(())
-    }
-
-    /// Has the history of this node's server recorded if it is a second master. This precedes the demotion, whose reply may be lost.
-    fn note_stray_history(&self, view: &View) {
-        let Transaction { id, topology, .. } = &view.transaction;
-        // The agreed master is demoted only for a successor that the agreed state doesn't have yet.
-        let is_expected = topology.is_master(&view.node) || view.transaction.is_held(&view.node);
-        let Some(own) = view.server(&view.node).filter(|own| own.is_master && !is_expected) else { return };
-        let stray = StrayHistory {
-            master_moves: topology.master_moves,
-            history: own.history.clone(),
-            branch_offset: own.branch_offset,
-        };
-        self.node.sightings.lock().strayed = Some((*id, stray));
     }
 
     async fn promote(&self, before: &View, master: &PeerName) -> Result {
@@ -385,6 +371,7 @@ impl RoleLoop<'_> {
         report.problem = is_out.then_some(NodeProblem { reason, peer, detail });
         let is_election = matches!(situation, Situation::NoMaster(None) | Situation::Ring(None));
         report.awaited_copy = if is_election { keeping::awaited_copy(view) } else { None };
+        report.unkept_writes = keeping::unkept_writes(view);
         if !is_election && *situation != Situation::Unclear {
             report.failed_promotion = None;
         }

@@ -13,7 +13,7 @@ use segue_store::{
 };
 use segue_upgrade::{
     compat::{Feature, FormatRules},
-    roles::allows_revival,
+    roles::{allows_revival, divergence},
     rollback::{
         outages::ServerReport,
         queries::RepairQueries,
@@ -28,6 +28,7 @@ use super::{StepContext, StepRun, old_store::OldStore};
 use crate::{
     failures::{self, HUNG_AFTER, files},
     node::change::is_rolling_back,
+    roles::keeping,
 };
 
 fn recovering() -> StepError {
@@ -366,6 +367,21 @@ impl StepContext<'_> {
         run.output
             .push("the replica can't rewrite its append-only file, and would refuse to exit".to_owned());
         self.kill(upkeep, run).await
+    }
+
+    /// Waits until the writes of a parked second master are kept, because its stop or its next sync would destroy them.
+    pub(super) async fn await_kept_writes(&self, own: &StoreStatus) -> Result<(), StepError> {
+        let statuses = [(self.node.name.clone(), Some(own.clone()))].into();
+        let view =
+            self.steps.roles.view(&self.mesh.state(), self.node.clock.uptime(), (statuses, None), false);
+        let Some(view) = view.filter(divergence::has_unkept_writes) else { return Ok(()) };
+        let why = match keeping::unkept_writes(&view) {
+            Some(problem) => problem.detail,
+            None => {
+                "the server was a second master, and the writes that it accepted are not kept yet".to_owned()
+            }
+        };
+        Err(StepError::waits(CauseCode::UNKEPT_WRITES, why))
     }
 
     /// Returns whether the replica that is to be stopped may have writes that its master lacks. `own` is its status if it answers.

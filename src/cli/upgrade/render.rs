@@ -258,11 +258,16 @@ pub(super) fn notices(status: &FullStatus) -> Vec<String> {
 }
 
 pub(super) fn lasting_problems(status: &FullStatus) -> Vec<Cause> {
-    let lasting = [NodeProblem::CLIENTS_MISLED, NodeProblem::CHANGED_OUTSIDE, NodeProblem::OUTSIDE_REPLICA];
+    let (save_failing, unkept_writes) = (CauseCode::SAVE_FAILING, CauseCode::UNKEPT_WRITES);
+    let lasting = [
+        NodeProblem::CLIENTS_MISLED,
+        NodeProblem::CHANGED_OUTSIDE,
+        NodeProblem::OUTSIDE_REPLICA,
+        save_failing.label(),
+        unkept_writes.label(),
+    ];
     let mut problems = problems::reported(&status.nodes);
-    problems.retain(|problem| {
-        lasting.contains(&&*problem.code) || problem.code == CauseCode::SAVE_FAILING.label()
-    });
+    problems.retain(|problem| lasting.contains(&&*problem.code));
     problems.extend(unconfirmed_rollback(status));
     problems
 }

@@ -132,7 +132,7 @@ fn requirement(proposal: &Proposal) -> Option<(Feature, Option<&'static str>)> {
         Proposal::HandOver { .. } => Feature::HandOvers,
         Proposal::Message(_) => Feature::Messages,
         Proposal::Promoted { .. } | Proposal::Demoted { .. } => Feature::RoleCorrections,
-        Proposal::Server { .. } | Proposal::Diverged { .. } => Feature::Repairs,
+        Proposal::Server { .. } | Proposal::Strayed { .. } | Proposal::Diverged { .. } => Feature::Repairs,
         Proposal::Health { .. } => Feature::Health,
         Proposal::StandbyOutdated { .. } => Feature::Relief,
         Proposal::Rejoin { .. } => Feature::ForgottenNodes,

@@ -4,10 +4,11 @@
 //! promoting sidecar therefore records each such copy, and waits until that server's own sidecar has kept its files. A second master
 //! is parked for that time.
 
+use segue_api::cause_code::CauseCode;
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
-use super::{Memory, Server, Situation, View, diagnose, election::candidates};
+use super::{Memory, Server, Situation, View, diagnose, election::candidates, tenure::StrayHistory};
 use crate::{
     journal::Line,
     rollback::queries::RepairQueries,
@@ -100,7 +101,44 @@ pub fn unkept(view: &View, memory: &Memory, elected: &PeerName) -> Vec<PeerName>
     nodes
 }
 
+/// Returns whether this node's server is a parked second master whose writes have yet to be kept. Until then, it must neither sync
+/// nor be stopped.
+#[must_use]
+pub fn has_unkept_writes(view: &View) -> bool {
+    let Some((own, repairs)) = view.own().zip(view.transaction.repairs()) else { return false };
+    let is_parked_stray = own.is_parked && repairs.parked_strays.get(&view.node) == Some(&own.history);
+    if !is_parked_stray || view.transaction.topology.is_master(&view.node) {
+        return false;
+    }
+    match recorded_copy(view, &view.node).map(|copy| &copy.keeping) {
+        None | Some(Keeping::Due) => true,
+        Some(Keeping::Failed(_)) => !view.transaction.waives(CauseCode::UNKEPT_WRITES),
+        Some(Keeping::Done(_)) => false,
+    }
+}
+
 impl State {
+    /// Records a second master before its demotion, so that neither an election nor a restart of its sidecar can forget it.
+    pub(crate) fn note_stray(
+        &mut self,
+        id: u64,
+        node: PeerName,
+        stray: StrayHistory,
+        is_parked: bool,
+    ) -> EntryResponse {
+        let Some(transaction) = self.transaction.as_mut().filter(|transaction| transaction.id == id) else {
+            return EntryResponse::Stale;
+        };
+        let Some(repairs) = transaction.repairs_mut() else { return EntryResponse::Stale };
+        if is_parked {
+            repairs.parked_strays.insert(node.clone(), stray.history.clone());
+        } else {
+            repairs.parked_strays.remove(&node);
+        }
+        transaction.note_stray_history(&node, stray);
+        EntryResponse::Done
+    }
+
     /// Records a diverged copy, or what has become of it. The sidecars also hold elections after an upgrade.
     pub(crate) fn note_diverged_copy(
         &mut self,

@@ -32,7 +32,7 @@ pub struct ServedHistory {
     pub history: String,
 }
 
-/// The history of a second master that its sidecar has demoted, giving up the writes that it had accepted.
+/// The history of a second master that its sidecar is about to demote.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StrayHistory {
     /// The number of master changes that were known before the demotion.
@@ -54,8 +54,7 @@ impl ServedHistory {
 
 impl StrayHistory {
     /// Returns whether this is about a rival of the present master, and has yet to be recorded.
-    #[must_use]
-    pub fn is_news(&self, transaction: &Transaction) -> bool {
+    fn is_news(&self, transaction: &Transaction) -> bool {
         self.master_moves == transaction.topology.master_moves
             && transaction.tenure().stray(&self.history).is_none()
     }
@@ -92,7 +91,7 @@ impl Transaction {
         }
     }
 
-    pub(crate) fn note_stray_history(&mut self, demoted: &PeerName, stray: StrayHistory) {
+    pub(super) fn note_stray_history(&mut self, demoted: &PeerName, stray: StrayHistory) {
         if stray.is_news(self) && !self.topology.is_master(demoted) {
             let mut tenure = self.tenure().clone();
             remember(&mut tenure.strays, stray);

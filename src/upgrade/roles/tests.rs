@@ -1,5 +1,7 @@
 //! Tests of individual role decisions. Their combined behavior is covered by `tests/sim`.
 
+use segue_api::cause_code::CauseCode;
+
 use super::{
     super::{
         plan::Event,
@@ -10,7 +12,7 @@ use super::{
     },
     Action::{Appoint, Follow, Promote},
     Situation::*,
-    divergence::{DivergedCopy, Keeping, diverged, unkept},
+    divergence::{DivergedCopy, Keeping, diverged, has_unkept_writes, unkept},
     outage::Outage,
     tenure::{HISTORIES_MAX, ServedHistory, StrayHistory},
     *,
@@ -610,6 +612,31 @@ fn an_election_waits_until_the_present_data_of_a_diverged_server_is_kept() {
         let kept_files = &sidecar.transaction.repairs().unwrap().kept_files;
         assert_eq!(kept_files.len(), results, "the result of a finished upgrade stands");
     }
+}
+
+#[test]
+fn a_second_master_stays_parked_until_its_writes_are_kept_or_given_up() {
+    const SERVERS: &str = "- 1h7 Px5";
+    let mut sidecar = Sidecar::of(3, 3).served(&["h"]);
+    assert!(!has_unkept_writes(&sidecar.view(SERVERS)), "a switchover has parked it");
+    let mut state = State::default();
+    state.transaction = Some(sidecar.transaction.clone());
+    // The record is about an earlier master, so the tenure ignores it.
+    let stray = StrayHistory { master_moves: 7, history: "x".to_owned(), branch_offset: None };
+    state.note_stray(1, n(3), stray, true);
+    let due = DivergedCopy::due(sidecar.view(SERVERS).server(&n(3)).unwrap(), &n(1));
+    let mut is_unkept_after = |keeping, servers| {
+        state.note_diverged_copy(1, n(3), DivergedCopy { keeping, ..due.clone() }, Timestamp(0));
+        sidecar.transaction = state.transaction.clone().unwrap();
+        has_unkept_writes(&sidecar.view(servers))
+    };
+    assert!(is_unkept_after(Keeping::Due, SERVERS));
+    assert!(!is_unkept_after(Keeping::Due, "- 1h7 Ph7"), "it has synced since");
+    assert!(!is_unkept_after(Keeping::Done("kept".to_owned()), SERVERS));
+    assert!(is_unkept_after(Keeping::Failed("full".to_owned()), SERVERS));
+    sidecar.transaction.begin_facts();
+    sidecar.transaction.facts_mut().unwrap().waived.insert(CauseCode::UNKEPT_WRITES);
+    assert!(!has_unkept_writes(&sidecar.view(SERVERS)));
 }
 
 #[test]

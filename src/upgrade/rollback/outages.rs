@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::repairs::{DataCopy, PromotionBar, Repairs, ServerOutage};
 use crate::{
     plan::{Event, index::Index},
-    roles::tenure::{ServedHistory, StrayHistory},
+    roles::tenure::ServedHistory,
     rollback::queries::RepairQueries,
     state::EntryResponse,
     steps::{Step, Timestamp},
@@ -37,8 +37,6 @@ pub enum ServerReport {
     Barred(Option<PromotionBar>),
     /// The master has accepted writes. Its replicas' sidecars see that too.
     Served(ServedHistory),
-    /// The server was a second master, and has been demoted.
-    Strayed(StrayHistory),
     /// The replica runs the old release, and can't hold this content of its master. The master's sidecar may be the one to see that.
     Outgrown(String),
 }
@@ -65,7 +63,6 @@ impl Transaction {
             ServerReport::Barred(Some(bar)) => drop(repairs.promotion_bars.insert(node, bar)),
             ServerReport::Barred(None) => drop(repairs.promotion_bars.remove(&node)),
             ServerReport::Served(served) => self.note_served_history(&node, served),
-            ServerReport::Strayed(stray) => self.note_stray_history(&node, stray),
             ServerReport::Outgrown(why) => self.give_up_recovery(&node, &why),
             ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
             ServerReport::CannotKeep(why) => {

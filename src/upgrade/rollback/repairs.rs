@@ -67,6 +67,9 @@ pub struct Repairs {
     /// The latest copy of each node that an election or a demotion has waited for.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub diverged: BTreeMap<PeerName, DivergedCopy>,
+    /// The second masters that were to be parked until their data is kept, each with its replication ID at that time.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub parked_strays: BTreeMap<PeerName, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,10 +18,11 @@ use crate::{
     health::HealthReport,
     journal::{Line, Measurement},
     plan::hand_over::HandOverStage,
-    roles::divergence::DivergedCopy,
+    roles::{divergence::DivergedCopy, tenure::StrayHistory},
     rollback::{
         consent::{Terms, Verdict},
         outages::ServerReport,
+        queries::RepairQueries,
     },
     standby,
     steps::{ActionId, Outcome, Timestamp},
@@ -74,6 +75,8 @@ pub enum Proposal {
     Promoted { master: PeerName, by: PeerName, diverged: Vec<PeerName> },
     /// Records that a node is to keep its copy of the data before it syncs, or how that has turned out.
     Diverged { transaction: u64, node: PeerName, copy: DivergedCopy },
+    /// Announces the demotion of a second master, and whether it is to be parked until its data is kept.
+    Strayed { transaction: u64, node: PeerName, stray: StrayHistory, is_parked: bool },
     /// Journals that a node's server was demoted as a second master, with the number of write commands in its statistics if known.
     Demoted { node: PeerName, writes: Option<u64> },
     /// Records what a sidecar has found out about a node's server.
@@ -166,6 +169,9 @@ impl Proposal {
             Self::Diverged { transaction, node, copy } => {
                 state.note_diverged_copy(transaction, node, copy, at)
             }
+            Self::Strayed { transaction, node, stray, is_parked } => {
+                state.note_stray(transaction, node, stray, is_parked)
+            }
             Self::Demoted { node, writes } => {
                 let running = state.transaction.as_mut().filter(|transaction| !transaction.phase.is_over());
                 if let Some(repairs) =
@@ -196,9 +202,13 @@ impl State {
         // The count is no upper bound, because the server's statistics can be reset.
         let counted =
             writes.map(|count| format!(" (write commands in its statistics: {count})")).unwrap_or_default();
-        let text = format!(
-            "the server was demoted as a second master; any writes that it accepted in that role are lost{counted}"
-        );
+        let repairs = self.transaction.as_ref().and_then(RepairQueries::repairs);
+        let fate = if repairs.is_some_and(|repairs| repairs.parked_strays.contains_key(&node)) {
+            "the master lacks any writes that it accepted in that role"
+        } else {
+            "any writes that it accepted in that role are lost"
+        };
+        let text = format!("the server was demoted as a second master; {fate}{counted}");
         self.journal(at, Some(node), None, Line::Notice(&text));
     }
 

@@ -1,6 +1,9 @@
 //! Tests elections among servers that each have writes that the others lack.
 
-use std::{net::SocketAddr, path::Path};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context, Result, ensure};
 use redis::Connection;
@@ -59,18 +62,28 @@ fn assert_kept(loser: impl Fn() -> Result<Connection>, report: impl Fn() -> Resu
     Ok(())
 }
 
+/// Puts a directory in place of the server's snapshot, which a save can't replace. Returns that directory.
+fn obstruct_saves(site: &Site) -> Result<PathBuf> {
+    let (_, dir): (String, String) = command!("CONFIG", "GET", "dir").query(&mut site.connect()?)?;
+    let snapshot = Path::new(&dir).join("dump.rdb");
+    let _may_be_missing = std::fs::remove_file(&snapshot);
+    std::fs::create_dir(&snapshot)?;
+    Ok(snapshot)
+}
+
+/// Promotes a replica by hand, and gives it and the master each a write of their own.
+fn make_second_master(second: &Site, master: &Site) -> Result<()> {
+    redis::pipe()
+        .add_command(command!("REPLICAOF", "NO", "ONE").clone())
+        .add_command(command!("SET", "stray", STRAY_VALUE).clone())
+        .exec(&mut second.connect()?)?;
+    Ok(command!("SET", "rightful", 1).exec(&mut master.connect()?)?)
+}
+
 #[test]
 fn an_election_waits_until_the_loser_can_save_and_the_rollback_lists_its_files() -> Result<()> {
     let lab = upgraded()?;
-    // A snapshot can't replace a directory.
-    let mut obstacles = Vec::new();
-    for site in lab.sites() {
-        let (_, dir): (String, String) = command!("CONFIG", "GET", "dir").query(&mut site.connect()?)?;
-        let snapshot = Path::new(&dir).join("dump.rdb");
-        let _may_be_missing = std::fs::remove_file(&snapshot);
-        std::fs::create_dir(&snapshot)?;
-        obstacles.push(snapshot);
-    }
+    let obstacles = lab.sites().map(|site| obstruct_saves(site)).collect::<Result<Vec<_>>>()?;
     let loser = diverge_in(&lab)?;
     await_condition("the status shows the cause", || {
         Ok(lab.command(&["status"])?.contains("they can't be kept in files"))
@@ -113,19 +126,44 @@ fn a_second_master_s_writes_are_kept_and_cast_doubt_on_the_rollback() -> Result<
     let lab = upgraded()?;
     let master = lab.await_in_sync()?;
     let second = lab.sites().find(|site| site.port != master.port).context("no replica")?;
-    redis::pipe()
-        .add_command(command!("REPLICAOF", "NO", "ONE").clone())
-        .add_command(command!("SET", "stray", STRAY_VALUE).clone())
-        .exec(&mut second.connect()?)?;
-    command!("SET", "rightful", 1).exec(&mut master.connect()?)?;
+    make_second_master(second, master)?;
 
     assert_kept(|| second.connect(), || lab.command(&["report"]))?;
+    let report = lab.command(&["report"])?;
+    ensure!(!report.contains("are lost"), "{report}");
     let result = lab.command(&["rollback", "--wait"])?;
     ensure!(
         result.contains("It is not known whether data was lost: the master lacks any writes"),
         "{result}"
     );
     Ok(())
+}
+
+#[test]
+fn a_second_master_that_can_t_save_keeps_its_writes_through_a_rollback_and_a_restart_of_its_sidecar()
+-> Result<()> {
+    let lab = upgraded()?;
+    let master = lab.await_in_sync()?;
+    let node = lab.nodes.iter().find(|node| node.site().is_ok_and(|site| site.port != master.port));
+    let node = node.context("no replica")?;
+    let second = node.site()?;
+    let obstacle = obstruct_saves(second)?;
+    make_second_master(second, master)?;
+    await_condition("the status shows the cause", || {
+        Ok(lab.command(&["status"])?.contains("[unkept-writes]"))
+    })?;
+
+    node.sidecar.kill9()?;
+    node.restart_sidecar()?;
+    lab.command(&["rollback", "--force"])?;
+    await_condition("the stop waits", || {
+        Ok(lab.command(&["status"])?.contains("waiting: the server was a second master"))
+    })?;
+    ensure!(command!("EXISTS", "stray").query::<bool>(&mut second.connect()?)?, "the write is gone");
+
+    std::fs::remove_dir(obstacle)?;
+    lab.await_phase("rolled-back")?;
+    assert_kept(|| second.connect(), || lab.command(&["report"]))
 }
 
 #[test]
