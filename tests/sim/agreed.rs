@@ -25,7 +25,8 @@ impl World {
         let mut state = State::clone(&before);
         let answer = state.apply(entry.clone());
         self.mesh.log.push(entry.clone());
-        if !matches!(entry, Entry::Register(_) | Entry::Claim { .. }) {
+        let is_registration = matches!(wire::decode(&entry), Some((Proposal::Reregister { .. }, _)));
+        if !is_registration && !matches!(entry, Entry::Register(_) | Entry::Claim { .. }) {
             note!(self, "{answer:?} for {entry:?}");
         }
         // The checks don't depend on how an outcome's code is transported.

@@ -70,6 +70,8 @@ pub enum Seen {
     SyncedFromHeld,
     /// The upgrade detected a release change made outside Segue.
     ChangedOutside,
+    /// A registration without a condition took effect after it had timed out.
+    RegisteredLate,
     Dropped,
     Joined,
     Postponed,

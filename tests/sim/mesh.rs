@@ -13,6 +13,7 @@ use segue_upgrade::{
 use tokio::sync::{oneshot, watch};
 
 use crate::{
+    checks::Seen,
     faults::Operation,
     world::{Handle, Ms, TICK, World},
 };
@@ -153,6 +154,9 @@ impl World {
                 });
             }
             return;
+        }
+        if matches!(entry, Entry::Register(_)) && answer.is_closed() {
+            self.seen.insert(Seen::RegisteredLate);
         }
         let response = match entry {
             Entry::RaiseFormat { .. } | Entry::RequireFormat { .. } => {

@@ -124,6 +124,14 @@ pub fn operate(leader: &Arc<Agent>, handle: &Arc<Handle>, is_busy: bool) -> Next
         _ if has_failed_to_keep(world.transaction().unwrap()) && world.setup.has_outsider => {
             return roll_back(leader, handle, &world);
         }
+        // Older sidecars can't tell a late registration from a change of the release.
+        (_, Some(pause))
+            if pause.why.starts_with("somebody else has changed")
+                && world.seen.contains(&Seen::RegisteredLate)
+                && !world.setup.has(Feature::Repairs) =>
+        {
+            Command::Resume
+        }
         (_, Some(pause)) if !world.setup.may_pause() => {
             world.fail(format!("the upgrade needs the operator: {}", pause.why));
             return Next::End;

@@ -145,6 +145,14 @@ fn a_new_master_that_restarts_as_a_replica_is_replaced_by_the_newest() {
 }
 
 #[test]
+fn a_registration_that_arrives_after_a_later_one_does_not_pause_the_upgrade() {
+    // Both registrations must be under way when the partition heals, which few interleavings achieve.
+    let mut setup = Setup { seed: 41, format: FormatRules::NEWEST.level(), ..Setup::random(2_022_855_058) };
+    setup.faults[0].time = 7600;
+    Runner::new().run(setup).unwrap();
+}
+
+#[test]
 fn a_ring_of_replicas_gets_a_master_after_the_upgrade() {
     for down_after in [None, Some(30_000)] {
         run(&Setup { down_after, ..unsaved_roles! { End => Reboot Master, 2; } }, Seen::ElectedAfterEnd);

@@ -110,11 +110,12 @@ impl Mesh {
         rules: FormatRules,
         proposal: Proposal,
     ) -> Result<EntryResponse, ProposeError> {
+        let is_registration = matches!(proposal, Proposal::Reregister { .. });
         let entry = match wire::encode(proposal, rules, self.now()) {
             Ok(entry) => entry,
             Err(response) => return Ok(response),
         };
-        if !matches!(entry, Entry::Register(_)) {
+        if !is_registration && !matches!(entry, Entry::Register(_)) {
             self.report_clock().await;
         }
         let response = self.consensus.propose(entry).await;

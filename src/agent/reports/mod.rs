@@ -165,10 +165,17 @@ impl Reporter {
                 let with_new_sync = NodeRecord { in_sync: record.in_sync, ..agreed.clone() };
                 *agreed == record || with_new_sync == record && self.node.clock.since(at) < REGISTER_PERIOD
             };
-            if self.mesh.state().nodes.get(&self.node.name).zip(registered_at).is_some_and(is_agreed) {
+            let state = self.mesh.state();
+            let agreed = state.nodes.get(&self.node.name);
+            if agreed.zip(registered_at).is_some_and(is_agreed) {
                 continue;
             }
-            match self.mesh.propose(Entry::Register(record)).await {
+            // Before the first registration, the local copy of the state may be outdated.
+            let registration = match agreed.filter(|_| registered_at.is_some() && state.running().is_some()) {
+                Some(agreed) => Proposal::Reregister { record, replaces: agreed.release.clone() },
+                None => Entry::Register(record).into(),
+            };
+            match self.mesh.propose(registration).await {
                 Ok(EntryResponse::Done) => {
                     if self.mesh.set_current() {
                         self.node.poll_now.notify_one();

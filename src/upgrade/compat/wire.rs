@@ -102,6 +102,7 @@ fn downgrade(proposal: Proposal, rules: FormatRules, at: Timestamp) -> Proposal 
         Proposal::Supersede { transaction, term, master, .. } if !rules.has(Feature::SupersededManagers) => {
             Entry::Role { at, transaction, term, change: RoleChange::Appoint(master) }.into()
         }
+        Proposal::Reregister { record, .. } if !rules.has(Feature::Repairs) => Entry::Register(record).into(),
         Proposal::Released(entry) if !rules.has(Feature::Options) => match *entry {
             Entry::StartWith { start, options }
                 if options.return_to.is_empty() && options.empty_masters.is_empty() =>
@@ -133,6 +134,7 @@ fn requirement(proposal: &Proposal) -> Option<(Feature, Option<&'static str>)> {
         Proposal::Message(_) => Feature::Messages,
         Proposal::Promoted { .. } | Proposal::Demoted { .. } => Feature::RoleCorrections,
         Proposal::Server { .. } | Proposal::Strayed { .. } | Proposal::Diverged { .. } => Feature::Repairs,
+        Proposal::Reregister { .. } => Feature::Repairs,
         Proposal::Health { .. } => Feature::Health,
         Proposal::StandbyOutdated { .. } => Feature::Relief,
         Proposal::Rejoin { .. } => Feature::ForgottenNodes,

@@ -189,6 +189,21 @@ fn a_node_that_is_changed_back_is_upgraded_again_only_after_a_resume() {
 }
 
 #[test]
+fn a_registration_that_takes_effect_after_a_later_one_is_not_a_change_of_the_release() {
+    let mut cluster = Cluster::upgraded();
+    let record = NodeRecord { release: Some(OLD.to_owned()), ..cluster.state.nodes["n3"].clone() };
+    let mut phase_after = |replaces: &str| {
+        let registration =
+            Proposal::Reregister { record: record.clone(), replaces: Some(replaces.to_owned()) };
+        cluster.state.apply(wire::encode(registration, FormatRules::NEWEST, cluster.now).unwrap());
+        cluster.state.apply(Entry::Tick { at: cluster.now });
+        cluster.phase().0.to_owned()
+    };
+    assert_eq!(phase_after(OLD), "upgraded");
+    assert_eq!(phase_after(NEW), "rolling");
+}
+
+#[test]
 fn a_mixed_cluster_goes_to_either_release_and_back_to_what_it_was() {
     for (to, changed) in [(NEW, &["n3"][..]), (OLD, &["n2", "n1"])] {
         let mut cluster = Cluster::running(&[NEW, NEW, OLD]);

@@ -12,7 +12,7 @@ use segue_api::{
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, EntryResponse, State, authority::RoleChange};
+use super::{Entry, EntryResponse, NodeRecord, State, authority::RoleChange};
 use crate::{
     compat::{Feature, FormatRules, wire},
     health::HealthReport,
@@ -83,6 +83,9 @@ pub enum Proposal {
     Server { transaction: u64, node: PeerName, report: ServerReport },
     /// Records how a node's upgraded server fares.
     Health { transaction: u64, node: PeerName, report: HealthReport },
+    /// Like [`Entry::Register`], but only while the registry has the release that it `replaces`. A proposal that has timed out may
+    /// take effect after a later one, and would then look like somebody else's change of the release.
+    Reregister { record: NodeRecord, replaces: Option<String> },
     /// Lets a dropped node register again. Only a running sidecar proposes it, in response to a rejected registration.
     Rejoin { node: PeerName },
     /// Begins a transaction with `start`, and leaves these replicas on the old release.
@@ -104,6 +107,12 @@ impl Proposal {
         match self {
             Self::Released(entry) => state.apply(*entry),
             Self::Forget { who, node } => state.forget(&who, &node, at),
+            Self::Reregister { record, replaces } => match state.nodes.get(&record.node) {
+                Some(agreed) if agreed.release != replaces => {
+                    EntryResponse::Rejected("the node has registered another release since".to_owned())
+                }
+                _ => state.apply(Entry::Register(record)),
+            },
             Self::Rejoin { node } => {
                 state.forgotten.retain(|forgotten| *forgotten != node);
                 EntryResponse::Done
