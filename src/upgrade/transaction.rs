@@ -101,6 +101,17 @@ pub struct NodeState {
     pub finalized: bool,
 }
 
+impl NodeState {
+    /// Lets the node run steps again, with all of its attempts and a new timeout.
+    pub(crate) fn unblock(&mut self) {
+        self.blocked = None;
+        if let Some(progress) = &mut self.progress {
+            progress.attempts = 0;
+            progress.waits_since = None;
+        }
+    }
+}
+
 /// A node's progress through the steps of its upgrade or rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeProgress {

@@ -314,11 +314,7 @@ impl Transaction {
     /// Lets every node try its step afresh, because a pause has ended.
     pub(super) fn unblock_nodes(&mut self) {
         for node in self.nodes.values_mut() {
-            node.blocked = None;
-            if let Some(progress) = &mut node.progress {
-                progress.attempts = 0;
-                progress.waits_since = None;
-            }
+            node.unblock();
         }
     }
 

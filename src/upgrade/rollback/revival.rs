@@ -108,10 +108,8 @@ impl Transaction {
         self.pending.retain(|pending| !shard.contains(&pending.action.node));
         self.paused.take_if(|pause| pause.node.as_ref().is_some_and(|node| shard.contains(node)));
         for name in shard {
-            let Some(node) = self.nodes.get_mut(name) else { continue };
-            node.blocked = None;
-            if let Some(progress) = &mut node.progress {
-                (progress.attempts, progress.waits_since) = (0, None);
+            if let Some(node) = self.nodes.get_mut(name) {
+                node.unblock();
             }
         }
         self.notice(
