@@ -20,6 +20,8 @@ const APPEND_LAG_MAX_MS: u64 = 2000;
 const CLOCK_JITTER_MS: u64 = 1000;
 
 type Copies = BTreeMap<PeerName, DataCopy>;
+/// The directories in which each node keeps files from earlier.
+type KeptFiles = BTreeMap<PeerName, BTreeSet<String>>;
 
 pub(super) struct Selection {
     /// `None` if the old release can't be started on any copy that has data.
@@ -32,7 +34,7 @@ pub(super) struct Selection {
 ///
 /// A sidecar's reading of the upgrade's clock lags after a restart or a suspension, and a host's time of day may be wrong. Either
 /// would make a copy look older than it is, so a proof must hold on both clocks.
-pub(super) fn select(revival: &Revival, shard: &[PeerName]) -> Selection {
+pub(super) fn select(revival: &Revival, shard: &[PeerName], kept_files: &KeptFiles) -> Selection {
     let clocks = [&by_time_of_day(revival), revival];
     let selections = clocks.map(|timed| select_on_one_clock(timed, shard));
     let choices = || selections.iter().filter_map(|selection| selection.chosen.as_ref());
@@ -59,7 +61,8 @@ pub(super) fn select(revival: &Revival, shard: &[PeerName]) -> Selection {
     };
     let doubts: Vec<_> = shard.iter().filter(is_doubt).cloned().collect();
     let weakest = choices().map(|chosen| chosen.assurance).max();
-    let assurance = weakest.filter(|_| doubts.is_empty()).unwrap_or(Assurance::Accepted);
+    let is_proven = doubts.is_empty() && newer_kept_files(revival, copy, kept_files).is_empty();
+    let assurance = weakest.filter(|_| is_proven).unwrap_or(Assurance::Accepted);
     Selection { chosen: Some(ChosenCopy { node: node.clone(), copy: copy.clone(), assurance }), doubts }
 }
 
@@ -215,12 +218,8 @@ fn estimated_time_ms(copy: &DataCopy, is_of_master: bool) -> Option<u64> {
 
 /// Describes the kept files of servers that have been emptied since, if they may be newer than the chosen copy. They had a master to
 /// sync from at that time, but its snapshot may be older.
-pub(super) fn describe_kept_files(
-    revival: &Revival,
-    chosen: &ChosenCopy,
-    kept_files: &BTreeMap<PeerName, BTreeSet<String>>,
-) -> Vec<String> {
-    if !matches!(chosen.copy.source, CopySource::Snapshot | CopySource::Nothing) {
+fn newer_kept_files(revival: &Revival, chosen: &DataCopy, kept_files: &KeptFiles) -> Vec<String> {
+    if !matches!(chosen.source, CopySource::Snapshot | CopySource::Nothing) {
         return Vec::new();
     }
     let is_emptied = |node| revival.copies.get(node).is_some_and(|copy| copy.source == CopySource::Nothing);
@@ -237,14 +236,15 @@ pub(super) fn describe_doubt(
     revival: &Revival,
     shard: &[PeerName],
     chosen: Option<&ChosenCopy>,
-    kept: &[String],
+    kept_files: &KeptFiles,
 ) -> String {
     let shown = by_time_of_day(revival);
     let describe = |node: &PeerName| match shown.copies.get(node) {
         Some(copy) => describe_copy(node, copy, revival.began_at_ms),
         None => format!("nothing is known of {node}, whose sidecar has not answered"),
     };
-    let candidates: Vec<_> = shard.iter().map(describe).chain(kept.iter().cloned()).collect();
+    let kept = chosen.map(|chosen| newer_kept_files(revival, &chosen.copy, kept_files)).unwrap_or_default();
+    let candidates: Vec<_> = shard.iter().map(describe).chain(kept).collect();
     let problem = match chosen {
         None => "the old release can't be started on any copy of its data".to_owned(),
         Some(ChosenCopy { node, copy, .. }) => hung_with_writes(revival, copy).map_or_else(

@@ -45,7 +45,7 @@ fn revival(copies: &[DataCopy]) -> Revival {
 
 /// Returns the chosen node with its assurance, and the nodes that may have newer writes.
 fn choice(copies: &[DataCopy]) -> String {
-    let Selection { chosen, doubts } = select(&revival(copies), &shard());
+    let Selection { chosen, doubts } = select(&revival(copies), &shard(), &KeptFiles::new());
     chosen.map_or_else(String::new, |chosen| format!("{} {:?} {doubts:?}", chosen.node, chosen.assurance))
 }
 
@@ -164,9 +164,9 @@ fn an_empty_server_is_never_preferred_to_one_with_data() {
 #[test]
 fn a_doubt_lists_every_copy_with_its_age() {
     let revival = revival(&[DataCopy::default(), log(FAILED_AT_S)]);
-    let chosen = select(&revival, &shard()).chosen;
+    let chosen = select(&revival, &shard(), &KeptFiles::new()).chosen;
     assert_eq!(
-        describe_doubt(&revival, &shard(), chosen.as_ref(), &[]),
+        describe_doubt(&revival, &shard(), chosen.as_ref(), &KeptFiles::new()),
         "the master n1 is down, and the copy on n2 can't be shown to be the newest. The copies: the unexamined files of n1; \
          the append-only files of n2, 1m old; nothing is known of n3, whose sidecar has not answered"
     );
@@ -187,5 +187,5 @@ fn a_failing_master_that_still_serves_is_newer_than_a_second_master() {
         DataCopy { source: CopySource::Memory, led_at_ms, has_led_to_the_end: true, ..log(FAILED_AT_S) };
     let stray = DataCopy { led_at_ms: Some(u64::MAX), complete_until_ms: Some(u64::MAX), ..memory(9) };
     let revival = Revival { outage: ServerOutage::Failing, ..revival(&[serving, stray]) };
-    assert_eq!(&*select(&revival, &shard()).chosen.unwrap().node, "n1");
+    assert_eq!(&*select(&revival, &shard(), &KeptFiles::new()).chosen.unwrap().node, "n1");
 }

@@ -201,20 +201,19 @@ impl Transaction {
             *index = Index::new(self);
             return Progress::Overtaken;
         }
-        let Selection { mut chosen, mut doubts } = copies::select(revival, &shard);
-        let kept = self.repairs().zip(chosen.as_ref()).map_or_else(Vec::new, |(repairs, chosen)| {
-            copies::describe_kept_files(revival, chosen, &repairs.kept_files)
-        });
-        if let Some(chosen) = chosen.as_mut().filter(|_| !kept.is_empty()) {
-            chosen.assurance = Assurance::Accepted;
-        }
-        let why = || copies::describe_doubt(revival, &shard, chosen.as_ref(), &kept);
-        let is_permitted = |chosen: &&ChosenCopy| {
-            chosen.assurance != Assurance::Accepted
-                || self.repairs().is_some_and(|repairs| repairs.accepts_older_copy)
+        let Some(Repairs { kept_files, accepts_older_copy, .. }) = self.repairs() else {
+            return Progress::Continues;
         };
+        let Selection { chosen, mut doubts } = copies::select(revival, &shard, kept_files);
+        let is_permitted =
+            |chosen: &&ChosenCopy| chosen.assurance != Assurance::Accepted || *accepts_older_copy;
         let Some(chosen) = chosen.as_ref().filter(is_permitted).cloned() else {
-            return Progress::AwaitsOperator(why());
+            return Progress::AwaitsOperator(copies::describe_doubt(
+                revival,
+                &shard,
+                chosen.as_ref(),
+                kept_files,
+            ));
         };
 
         if chosen.assurance != Assurance::Complete && self.may_have_diverged(&shard) {
