@@ -99,11 +99,7 @@ impl StepContext<'_> {
         };
         match files::examine(self.node, upkeep, &self.transaction, self.old_store()).await {
             Ok(StoredData::Snapshot { position, .. }) if position != compared.position => {
-                self.report_changed_copy(revival).await;
-                Err(StepError::waits(
-                    CauseCode::NEWEST_COPY,
-                    "the server has saved another snapshot meanwhile",
-                ))
+                Err(self.withdraw_choice(revival, "the server has saved another snapshot meanwhile").await)
             }
             _ => Ok(()),
         }
@@ -131,8 +127,7 @@ impl StepContext<'_> {
         if !has_lost_data {
             return Ok(());
         }
-        self.report_changed_copy(revival).await;
-        Err(StepError::waits(CauseCode::NEWEST_COPY, "the server's files no longer have the chosen copy"))
+        Err(self.withdraw_choice(revival, "the server's files no longer have the chosen copy").await)
     }
 
     /// Returns whether this node's copy was chosen for its log, and no built-in step has saved the settings that load it.
@@ -187,10 +182,11 @@ impl StepContext<'_> {
         Err(StepError::fails(waiver, why))
     }
 
-    /// Has the copies compared again.
-    async fn report_changed_copy(&self, revival: &Revival) {
+    /// Has the copies compared again, and returns the error with which the step waits for that.
+    async fn withdraw_choice(&self, revival: &Revival, why: &str) -> StepError {
         let report = ServerReport::CopyChanged { revival: revival.number };
         failures::report_server(self.node, self.mesh, &self.transaction, report).await;
+        StepError::waits(CauseCode::NEWEST_COPY, why)
     }
 
     /// Keeps the stopped master from starting as one, because another server is about to replace it.
@@ -234,22 +230,16 @@ impl StepContext<'_> {
         let is_choice_in_doubt =
             is_failed_master && run.action.step == Step::Stop && !(self.is_chosen() && has_log);
         if is_choice_in_doubt && presence != Presence::Answers && self.has_served_since_comparison(revival) {
-            self.report_changed_copy(revival).await;
-            return Err(StepError::waits(CauseCode::NEWEST_COPY, "the server has accepted writes meanwhile"));
+            return Err(self.withdraw_choice(revival, "the server has accepted writes meanwhile").await);
         }
         let own = match presence {
             // A later step is repeating the stop of a server that may be promoted at any moment.
             Presence::Answers if chosen.is_some_and(|chosen| !chosen.copy.restarts) => {
-                self.report_changed_copy(revival).await;
-                return Err(StepError::waits(
-                    CauseCode::NEWEST_COPY,
-                    "the server was chosen to serve as it is",
-                ));
+                return Err(self.withdraw_choice(revival, "the server was chosen to serve as it is").await);
             }
             Presence::Answers => self.driver.status().await?,
             Presence::Gone if needs_memory => {
-                self.report_changed_copy(revival).await;
-                return Err(StepError::waits(CauseCode::NEWEST_COPY, "the server has crashed meanwhile"));
+                return Err(self.withdraw_choice(revival, "the server has crashed meanwhile").await);
             }
             _ if needs_memory => {
                 return Err(StepError::fails(Code::StoreSilent, "the server has failed meanwhile"));
@@ -272,8 +262,7 @@ impl StepContext<'_> {
         }
         let was_serving = revival.copies.get(&self.node.name).is_some_and(DataCopy::is_serving);
         if is_failing && own.is_master && !self.is_chosen() && !was_serving {
-            self.report_changed_copy(revival).await;
-            return Err(StepError::waits(CauseCode::NEWEST_COPY, "the server accepts writes again"));
+            return Err(self.withdraw_choice(revival, "the server accepts writes again").await);
         }
         if !self.is_chosen() || has_log && is_failing {
             return Ok(is_failing);
