@@ -366,6 +366,13 @@ impl World {
         requests_sync && !self.servers[source].is_master() && (knows_master(at) || knows_master(source))
     }
 
+    fn should_know_master(&self, node: usize, master: usize) -> bool {
+        self.sidecars[node].is_pinned
+            && self.is_awake(node)
+            && self.is_in_mesh(node)
+            && self.is_agreed(master)
+    }
+
     /// Lets replicas catch up, and then clients write, so that replicas usually lag behind.
     pub fn serve(&mut self) {
         for at in 0..self.servers.len() {
@@ -389,11 +396,13 @@ impl World {
                 let is_misled = self.ledger.is_master(at)
                     && replica.configured == replica.role
                     && source.paused_until == Ms::MAX;
-                // A file that nobody may correct can restart it as a replica of a lagging replica, which closes a ring.
+                // A file that nobody may correct can restart it as a replica of a lagging replica, which closes a ring. Only a
+                // sidecar that knows the master can refuse that sync.
                 let has_outdated_file = self.ledger.is_master(at)
                     && replica.has_configured_role
                     && !source.is_master()
-                    && !self.can_save_role(at);
+                    && !self.can_save_role(at)
+                    && ![at, master].into_iter().any(|node| self.should_know_master(node, at));
                 // A full sync replaces the snapshot, even if the master has restarted too quickly for the link to show it.
                 let is_replaced = self.ledger.common(replica.data, data) != replica.data;
                 let is_preventable = self.setup.has(Feature::Repairs) && self.can_save_role(at);
