@@ -227,8 +227,33 @@ fn a_deposed_master_that_restarts_as_a_master_does_not_overwrite_its_successor()
 fn a_master_that_restarts_as_a_replica_does_not_sync_from_the_end_of_a_chain() -> Result<()> {
     let mut site = trio(&RELEASES, "save 900 1\n")?;
     let successor = pause_after_the_switchover(&mut site)?;
-    let (master, middle, end) = (&site.nodes[successor], &site.nodes[3 - successor], &site.nodes[0]);
+    let master = &site.nodes[successor];
     await_saved_role(master, false)?;
+    stop_master_ahead_of_a_chain(master, &site.nodes[3 - successor], &site.nodes[0])?;
+
+    restore_replicaof(master)?;
+    master.start(RELEASES[1], &[])?;
+    await_text(&site, "upgrade explain", "restarted-master")?;
+    site.nodes.iter().try_for_each(|node| await_key(node, "newest"))
+}
+
+/// The control for the previous test.
+#[test]
+fn without_segue_such_a_master_loses_its_newest_writes() -> Result<()> {
+    let site = trio(&RELEASES[1..], "save 900 1\n")?;
+    site.await_links()?;
+    let (end, master, middle) = (&site.nodes[0], &site.nodes[1], &site.nodes[2]);
+    master.ask::<()>("REPLICAOF NO ONE")?;
+    middle.ask::<()>(&format!("REPLICAOF 127.0.0.1 {}", master.port))?;
+    stop_master_ahead_of_a_chain(master, middle, end)?;
+
+    master.start(RELEASES[1], &[])?;
+    let has_lost_write = || Ok((master.ask::<u8>("EXISTS newest").ok() == Some(0)).then_some(()));
+    wait_for(SYNC_TIME_MAX, has_lost_write)?.context("the master has kept its write")
+}
+
+/// Makes `end` replicate from `middle`, and stops their master with the key `newest`, which neither has.
+fn stop_master_ahead_of_a_chain(master: &Node, middle: &Node, end: &Node) -> Result<()> {
     master.ask::<()>("SET older 1")?;
     end.stop()?;
     // Its sidecar can't point it at the master.
@@ -238,12 +263,7 @@ fn a_master_that_restarts_as_a_replica_does_not_sync_from_the_end_of_a_chain() -
     master.ask::<()>("ACL SETUSER default -psync -sync")?;
     master.ask::<()>("CLIENT KILL TYPE replica")?;
     master.ask::<()>("SET newest 1")?;
-    master.stop()?;
-
-    restore_replicaof(master)?;
-    master.start(RELEASES[1], &[])?;
-    await_text(&site, "upgrade explain", "restarted-master")?;
-    site.nodes.iter().try_for_each(|node| await_key(node, "newest"))
+    master.stop()
 }
 
 /// Makes a former replica's config file point at its last master again.
