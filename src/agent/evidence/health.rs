@@ -8,7 +8,7 @@ use segue_api::health::{Comparison, FailingCommand, Health, ProcessEnd};
 use segue_base::atomic_file;
 use segue_core::PeerName;
 use segue_hosts::helper::{Event, Task};
-use segue_store::{health::ServerProcess, upkeep::Upkeep};
+use segue_store::{failure::Presence, health::ServerProcess, upkeep::Upkeep};
 use segue_upgrade::{
     health::{HealthReport, commands::CommandWatch, runs_on_trial, supersedes},
     roles::TIMERS,
@@ -210,18 +210,28 @@ impl Round<'_> {
         }
     }
 
-    /// Looks once for a crash report of a server that stays down. The outage may be that of an earlier process, so the lack of a
-    /// shutdown in the log proves nothing.
+    /// Looks once in the log of a server that stays down. One that was killed, as for lack of memory, has left no report there.
     async fn crash_without_restart(&self, watched: &WatchedProcess) -> Option<ProcessEnd> {
-        let Self { watch, transaction, .. } = self;
+        let Self { watch, upkeep, transaction, .. } = self;
         if watched.was_examined || transaction.outage_of(&watch.node.name) != Some(ServerOutage::Down) {
+            return None;
+        }
+        // The recorded outage may be that of an earlier process.
+        if upkeep.presence().await != Presence::Gone {
             return None;
         }
         watch.change(transaction, |record| {
             record.process = Some(WatchedProcess { was_examined: true, ..watched.clone() })
         });
-        Some(self.logged_end(&watched.process).await)
-            .filter(|end| matches!(end, ProcessEnd::Crashed { signal: Some(_) }))
+        let end = self.logged_end(&watched.process).await;
+        let is_crash = match end {
+            // A power failure leaves no report either.
+            ProcessEnd::Crashed { signal } => {
+                signal.is_some() || watched.boot_id == watch.node.host.boot_id()
+            }
+            ProcessEnd::ShutDown | ProcessEnd::Rebooted | ProcessEnd::Unknown => false,
+        };
+        is_crash.then_some(end)
     }
 
     /// Reads the server's log, through the host's helper if there is one, because the sidecar's user may have no access to it.

@@ -73,6 +73,35 @@ fn a_script_that_keeps_failing_holds_the_upgrade_until_that_stops() -> Result<()
     Ok(())
 }
 
+fn await_watch(lab: &Lab, number: usize) -> Result<()> {
+    let run = lab.stores[number].info("server")?.get("run_id").context("no run ID")?.to_owned();
+    let file = lab.nodes[number].sidecar.folder().join("segue-state/upgrade-health.json");
+    await_condition("the sidecar watches the process", || {
+        let record: Value = serde_json::from_slice(&std::fs::read(&file)?)?;
+        Ok(record["process"]["process"]["run"] == run)
+    })
+}
+
+#[test]
+fn a_server_that_is_killed_and_stays_down_has_crashed_unlike_one_that_is_stopped() -> Result<()> {
+    let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
+    lab.start_upgrade(1, "redis-8.0")?;
+    lab.await_phase("upgraded")?;
+    let master = lab.await_in_sync()?;
+    let [stopped, killed] = [1, 2].map(|distance| (master + distance) % lab.stores.len());
+    await_watch(&lab, stopped)?;
+    await_watch(&lab, killed)?;
+
+    lab.stores[stopped].run("stop", "redis-8.0", None)?;
+    ensure!(lab.stores[killed].kill());
+    let status = lab.await_status("the kill is a finding", |status| {
+        journals(status, "the server has crashed or was killed")
+    })?;
+    let crashed: Vec<_> = health(&status)["crashes"].as_object().context("no crashes")?.keys().collect();
+    assert_eq!(crashed, [&lab.nodes[killed].id]);
+    Ok(())
+}
+
 #[test]
 fn a_crash_is_told_from_a_clean_restart() -> Result<()> {
     let lab = Lab::start(&Plan::new("redis-7.0", "redis-8.0"))?;
@@ -82,15 +111,8 @@ fn a_crash_is_told_from_a_clean_restart() -> Result<()> {
     let number = (master + 1) % lab.stores.len();
     let (replica, id) = (&lab.stores[number], &lab.nodes[number].id);
     let start = || replica.run("start", "redis-8.0", Some(lab.stores[master].dial_address()));
-    let await_watch = || {
-        let run = replica.info("server")?.get("run_id").context("no run ID")?.to_owned();
-        let record = lab.nodes[number].sidecar.folder().join("segue-state/upgrade-health.json");
-        await_condition("the sidecar watches the process", || {
-            Ok(std::fs::read_to_string(&record)?.contains(&run))
-        })
-    };
 
-    await_watch()?;
+    await_watch(&lab, number)?;
     replica.run("stop", "redis-8.0", None)?;
     start()?;
     let status = lab.await_status("the restart is journaled", |status| {
@@ -98,7 +120,7 @@ fn a_crash_is_told_from_a_clean_restart() -> Result<()> {
     })?;
     ensure!(status["transaction"]["paused"].is_null(), "{status:#}");
 
-    await_watch()?;
+    await_watch(&lab, number)?;
     lab.nodes[number].sidecar.kill9()?;
     let pid = replica.info("server")?.number("process_id")?.try_into()?;
     kill_process(Pid::from_raw(pid).context("no process")?, Signal::SEGV)?;
