@@ -77,7 +77,7 @@ added! {
     STRANDED_CLIENTS = "stranded-clients": "Some clients can reach only this server, and couldn't write while it is a replica."
         => "Start the upgrade with `--restart-master`, or give them another route. To accept their outage, waive `stranded-clients`.",
     UNKEPT_WRITES = "unkept-writes": "A second master has been demoted, and doesn't sync until its writes are kept in files."
-        => "Fix the cause in the message; the sidecar retries every 10 s. To give up those writes, run `segue upgrade waive unkept-writes`.",
+        => "Keep that server running, and fix the cause in the message; the sidecar retries every 10 s. To give up those writes, run `segue upgrade waive unkept-writes`, or after the upgrade `REPLICAOF` on that server.",
     WIDER_ACCESS = "wider-access": "The next release lacks an option, a module or an ACL rule that may restrict access."
         => "Correct or remove the line in the message. To accept the wider access, waive `wider-access`.",
 }

@@ -4,7 +4,7 @@ use segue_api::{cause_code::CauseCode, upgrade::NodeProblem};
 use segue_core::PeerName;
 use segue_upgrade::{
     roles::{
-        Action, View,
+        Action, Memory, View,
         divergence::{self, DivergedCopy, Keeping},
         tenure::StrayHistory,
     },
@@ -91,16 +91,19 @@ pub fn unkept_writes(view: &View) -> Option<NodeProblem> {
     })
 }
 
-/// Describes a copy that an election is waiting for, if there is one. The problem's peer is the elected node.
-pub(super) fn awaited_copy(view: &View) -> Option<NodeProblem> {
-    view.servers.keys().find_map(|node| {
-        let DivergedCopy { master, keeping, .. } = divergence::recorded_copy(view, node)?;
-        let doubt = format!("{master} is elected, but the server of {node} may have writes that it lacks");
-        let detail = match keeping {
+/// Describes a copy that the promotion of `elected` is waiting for, if there is one. The problem's peer is that node.
+pub(super) fn awaited_copy(view: &View, memory: &Memory, elected: &PeerName) -> Option<NodeProblem> {
+    divergence::unkept(view, memory, elected).iter().find_map(|node| {
+        let doubt = format!("{elected} is elected, but the server of {node} may have writes that it lacks");
+        let detail = match &divergence::recorded_copy(view, node)?.keeping {
             Keeping::Due => format!("{doubt}, which the sidecar of {node} has yet to keep in files"),
             Keeping::Failed(why) => format!("{doubt}, and they can't be kept in files: {why}"),
             Keeping::Done(_) => return None,
         };
-        Some(NodeProblem { reason: CauseCode::ONLY_COPY.to_string(), peer: Some(master.to_string()), detail })
+        Some(NodeProblem {
+            reason: CauseCode::ONLY_COPY.to_string(),
+            peer: Some(elected.to_string()),
+            detail,
+        })
     })
 }

@@ -57,7 +57,7 @@ impl RoleLoop<'_> {
         }
         let has_leader = self.mesh.status().leader.is_some();
         let ended = has_leader.then(|| self.outage.observe(&view, self.node.clock.uptime())).flatten();
-        self.report(&view, &situation);
+        self.report(&view, &situation, action.as_ref());
         OptionFuture::from(ended.map(|pause| self.mesh.record_pause(pause))).await;
         self.roles.ask_to_keep_own_writes(&view).await?;
         let Some(action) = action else { return Ok(()) };
@@ -346,7 +346,7 @@ impl RoleLoop<'_> {
         Ok(sessions)
     }
 
-    fn report(&self, view: &View, situation: &Situation) {
+    fn report(&self, view: &View, situation: &Situation, action: Option<&Action>) {
         let agreed = view.transaction.topology.master().map_or("the master", |master| &**master);
         let mut peer = None;
         let why = match situation {
@@ -370,7 +370,10 @@ impl RoleLoop<'_> {
         let mut report = self.roles.report.lock();
         report.problem = is_out.then_some(NodeProblem { reason, peer, detail });
         let is_election = matches!(situation, Situation::NoMaster(None) | Situation::Ring(None));
-        report.awaited_copy = if is_election { keeping::awaited_copy(view) } else { None };
+        report.awaited_copy = match action {
+            Some(Action::Promote(elected)) => keeping::awaited_copy(view, &self.memory, elected),
+            _ => None,
+        };
         report.unkept_writes = keeping::unkept_writes(view);
         if !is_election && *situation != Situation::Unclear {
             report.failed_promotion = None;

@@ -358,8 +358,9 @@ impl StepContext<'_> {
         self.kill(upkeep, run).await
     }
 
-    /// Waits until the writes of a parked second master are kept, because its stop or its next sync would destroy them.
-    pub(super) async fn await_kept_writes(&self, own: &StoreStatus) -> Result<(), StepError> {
+    /// Waits until the writes of a parked second master are kept, because a stop would destroy them, and only a running
+    /// upgrade can waive that.
+    pub(super) fn await_kept_writes(&self, own: &StoreStatus) -> Result<(), StepError> {
         let statuses = [(self.node.name.clone(), Some(own.clone()))].into();
         let view =
             self.steps.roles.view(&self.mesh.state(), self.node.clock.uptime(), (statuses, None), false);

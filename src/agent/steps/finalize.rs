@@ -68,6 +68,7 @@ impl StepContext<'_> {
             // A host that was rebuilt with the old release must be upgraded again before the transaction completes.
             let own =
                 self.driver.status().await.map_err(|error| StepError::NotYet(Cause::StoreSilent(error)))?;
+            self.await_kept_writes(&own)?;
             if let Some(release) = self.node.release_of(&own) {
                 self.await_registration(&release)?;
             }

@@ -132,7 +132,7 @@ impl StepContext<'_> {
         run.silent_since = None;
         self.check_still_failed(&own, run)?;
         self.check_one_way(&own)?;
-        self.await_kept_writes(&own).await?;
+        self.await_kept_writes(&own)?;
         run.may_be_ahead = self.may_be_ahead(Some(&own)).await;
         if self.has_begun_stop(run) {
             self.record_stop(None);

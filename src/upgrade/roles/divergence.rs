@@ -14,6 +14,7 @@ use crate::{
     rollback::queries::RepairQueries,
     state::{EntryResponse, State},
     steps::Timestamp,
+    transaction::Transaction,
 };
 
 /// The data of a running server, which may have writes that the master lacks.
@@ -112,8 +113,19 @@ pub fn has_unkept_writes(view: &View) -> bool {
     }
     match recorded_copy(view, &view.node).map(|copy| &copy.keeping) {
         None | Some(Keeping::Due) => true,
-        Some(Keeping::Failed(_)) => !view.transaction.waives(CauseCode::UNKEPT_WRITES),
+        Some(Keeping::Failed(_)) => !view.transaction.gives_up_unkept_data(&view.node),
         Some(Keeping::Done(_)) => false,
+    }
+}
+
+impl Transaction {
+    /// Returns whether the operator has accepted the loss of a node's data that can't be kept. A second master's may also hold up a
+    /// revival, whose message has another waiver, so either one is enough.
+    pub(crate) fn gives_up_unkept_data(&self, node: &PeerName) -> bool {
+        self.repairs().is_some_and(|repairs| {
+            repairs.parked_strays.contains_key(node) && self.waives(CauseCode::UNKEPT_WRITES)
+                || repairs.unkept.contains_key(node) && self.waives(CauseCode::ONLY_COPY)
+        })
     }
 }
 

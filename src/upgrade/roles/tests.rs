@@ -635,8 +635,12 @@ fn a_second_master_stays_parked_until_its_writes_are_kept_or_given_up() {
     assert!(!is_unkept_after(Keeping::Done("kept".to_owned()), SERVERS));
     assert!(is_unkept_after(Keeping::Failed("full".to_owned()), SERVERS));
     sidecar.transaction.begin_facts();
-    sidecar.transaction.facts_mut().unwrap().waived.insert(CauseCode::UNKEPT_WRITES);
+    sidecar.transaction.facts_mut().unwrap().waived = [CauseCode::UNKEPT_WRITES].into();
     assert!(!has_unkept_writes(&sidecar.view(SERVERS)));
+    sidecar.transaction.facts_mut().unwrap().waived = [CauseCode::ONLY_COPY].into();
+    assert!(has_unkept_writes(&sidecar.view(SERVERS)), "that waiver may be about another server");
+    sidecar.transaction.repairs_mut().unwrap().unkept.insert(n(3), "full".to_owned());
+    assert!(!has_unkept_writes(&sidecar.view(SERVERS)), "a revival has asked for it");
 }
 
 #[test]

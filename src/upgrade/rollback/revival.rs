@@ -80,10 +80,10 @@ impl Transaction {
 
     /// Stops waiting for the data that can't be kept, if the operator has accepted its loss.
     fn give_up_unkept_copies(&mut self) {
-        if self.waives(CauseCode::ONLY_COPY)
-            && let Some(Repairs { files_to_keep, unkept, .. }) = self.repairs_mut()
-        {
-            files_to_keep.retain(|node| !unkept.contains_key(node));
+        let unkept = self.repairs().into_iter().flat_map(|repairs| repairs.unkept.keys());
+        let given_up: Vec<_> = unkept.filter(|node| self.gives_up_unkept_data(node)).cloned().collect();
+        if let Some(repairs) = self.repairs_mut() {
+            repairs.files_to_keep.retain(|node| !given_up.contains(node));
         }
     }
 
