@@ -64,8 +64,8 @@ added! {
     ROUTE_BROKEN = "route-broken": "A route of the applications worked earlier in this upgrade, and now fails."
         => "Repair it. If it is no longer needed, run `segue upgrade waive route-broken`.",
     RULES_MISSING = "rules-missing": "The node's interception rules are not installed, so its replication bypasses Segue." => "Run `segue deploy` again, or `segue intercept install` as root on that node.",
-    SAVE_FAILING = "save-failing": "A master without an append-only file can't save, so a rollback may wait for a replica's full sync. Only that master's memory has every write."
-        => "Keep that server running. Find the cause in its log, fix it, and check with `BGSAVE`; then run `segue upgrade resume` if the rollback has paused.",
+    SAVE_FAILING = "save-failing": "A master without an append-only file can't save, or a replica can't load its snapshot, so a rollback may wait for a full sync. Only that master's memory has every write."
+        => "Keep that server running. Find the cause in its log or the replica's, fix it, and check with `BGSAVE`; then run `segue upgrade resume` if the rollback has paused.",
     SAVING = "saving": "A server is writing its data files." => "Wait.",
     SERVER_CRASHED = "server-crashed": "An upgraded server has crashed, or has restarted twice for an unknown reason."
         => "Read the server's log. Roll back, or if the new release isn't the cause, run `segue upgrade waive server-crashed`.",

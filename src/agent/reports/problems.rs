@@ -154,7 +154,7 @@ impl Reporter {
         (is_only_in_memory && self.mesh.state().running().is_some_and(is_rolling_back)).then(|| NodeProblem {
             reason: CauseCode::SAVE_FAILING.to_string(),
             peer: None,
-            detail: "the master can't save a snapshot, which a replica needs for a full sync".to_owned(),
+            detail: "the master's saves, or its replicas' full syncs, keep failing".to_owned(),
         })
     }
 

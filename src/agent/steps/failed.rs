@@ -358,6 +358,25 @@ impl StepContext<'_> {
         self.kill(upkeep, run).await
     }
 
+    /// Kills a replica that can't save, and has no link. It would refuse to exit, and its saves may be why it can't sync. The host's
+    /// helper kills only a replica that has its link, because it doesn't know of writes that the master lacks.
+    pub(super) async fn kill_if_unable_to_exit(
+        &self,
+        own: &StoreStatus,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let Some(upkeep) = self.node.upkeep().filter(|_| self.repairs_servers()) else { return Ok(()) };
+        // A save that has failed in a shutdown or a sync doesn't show in the server's status.
+        let has_refused = run.action.id.attempt > 1;
+        let cannot_save = has_refused || upkeep.last_known().is_some_and(|known| known.fails_to_save);
+        let is_expendable = !own.is_master && !own.link_up && !run.may_be_ahead && !self.keeps_role();
+        if !(cannot_save && is_expendable) || self.serving_master().await.is_none() {
+            return Ok(());
+        }
+        run.output.push("the replica has no link, and may refuse to exit".to_owned());
+        self.kill(upkeep, run).await
+    }
+
     /// Waits until the writes of a parked second master are kept, because a stop would destroy them, and only a running
     /// upgrade can waive that.
     pub(super) fn await_kept_writes(&self, own: &StoreStatus) -> Result<(), StepError> {

@@ -165,6 +165,7 @@ impl StepContext<'_> {
         }
         let overridden = self.check_preconditions(run).await?;
         self.kill_if_stuck_rewriting(&own, run).await?;
+        self.kill_if_unable_to_exit(&own, run).await?;
         Ok(overridden)
     }
 

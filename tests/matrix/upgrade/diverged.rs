@@ -63,8 +63,8 @@ fn assert_kept(loser: impl Fn() -> Result<Connection>, report: impl Fn() -> Resu
 }
 
 /// Puts a directory in place of the server's snapshot, which a save can't replace. Returns that directory.
-fn obstruct_saves(site: &Site) -> Result<PathBuf> {
-    let (_, dir): (String, String) = command!("CONFIG", "GET", "dir").query(&mut site.connect()?)?;
+fn obstruct_saves(mut server: Connection) -> Result<PathBuf> {
+    let (_, dir): (String, String) = command!("CONFIG", "GET", "dir").query(&mut server)?;
     let snapshot = Path::new(&dir).join("dump.rdb");
     let _may_be_missing = std::fs::remove_file(&snapshot);
     std::fs::create_dir(&snapshot)?;
@@ -72,18 +72,18 @@ fn obstruct_saves(site: &Site) -> Result<PathBuf> {
 }
 
 /// Promotes a replica by hand, and gives it and the master each a write of their own.
-fn make_second_master(second: &Site, master: &Site) -> Result<()> {
+fn make_second_master(mut second: Connection, mut master: Connection) -> Result<()> {
     redis::pipe()
         .add_command(command!("REPLICAOF", "NO", "ONE").clone())
         .add_command(command!("SET", "stray", STRAY_VALUE).clone())
-        .exec(&mut second.connect()?)?;
-    Ok(command!("SET", "rightful", 1).exec(&mut master.connect()?)?)
+        .exec(&mut second)?;
+    Ok(command!("SET", "rightful", 1).exec(&mut master)?)
 }
 
 #[test]
 fn an_election_waits_until_the_loser_can_save_and_the_rollback_lists_its_files() -> Result<()> {
     let lab = upgraded()?;
-    let obstacles = lab.sites().map(|site| obstruct_saves(site)).collect::<Result<Vec<_>>>()?;
+    let obstacles = lab.sites().map(|site| obstruct_saves(site.connect()?)).collect::<Result<Vec<_>>>()?;
     let loser = diverge_in(&lab)?;
     await_condition("the status shows the cause", || {
         Ok(lab.command(&["status"])?.contains("they can't be kept in files"))
@@ -126,7 +126,7 @@ fn a_second_master_s_writes_are_kept_and_cast_doubt_on_the_rollback() -> Result<
     let lab = upgraded()?;
     let master = lab.await_in_sync()?;
     let second = lab.sites().find(|site| site.port != master.port).context("no replica")?;
-    make_second_master(second, master)?;
+    make_second_master(second.connect()?, master.connect()?)?;
 
     assert_kept(|| second.connect(), || lab.command(&["report"]))?;
     let report = lab.command(&["report"])?;
@@ -147,8 +147,8 @@ fn a_second_master_that_can_t_save_keeps_its_writes_through_a_rollback_and_a_res
     let node = lab.nodes.iter().find(|node| node.site().is_ok_and(|site| site.port != master.port));
     let node = node.context("no replica")?;
     let second = node.site()?;
-    let obstacle = obstruct_saves(second)?;
-    make_second_master(second, master)?;
+    let obstacle = obstruct_saves(second.connect()?)?;
+    make_second_master(second.connect()?, master.connect()?)?;
     await_condition("the status shows the cause", || {
         Ok(lab.command(&["status"])?.contains("[unkept-writes]"))
     })?;
@@ -164,6 +164,34 @@ fn a_second_master_that_can_t_save_keeps_its_writes_through_a_rollback_and_a_res
     std::fs::remove_dir(obstacle)?;
     lab.await_phase("rolled-back")?;
     assert_kept(|| second.connect(), || lab.command(&["report"]))
+}
+
+#[test]
+fn once_its_writes_are_waived_a_second_master_that_can_neither_save_nor_sync_is_rolled_back() -> Result<()> {
+    let mut site = inited::Site::new(Path::new(env!("CARGO_BIN_EXE_segue")), &["redis-7.0", "redis-8.0"], 3)?;
+    site.replicate()?;
+    site.start("redis-7.0", &[])?;
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    let at = *site.masters().first().context("no master")?;
+    let second = &site.nodes[(at + 1) % 3];
+    let obstacle = obstruct_saves(second.connect()?)?;
+    make_second_master(second.connect()?, site.nodes[at].connect()?)?;
+    await_condition("the status shows the cause", || {
+        Ok(site.segue(0, "upgrade status")?.contains("[unkept-writes]"))
+    })?;
+    site.segue(0, "upgrade waive unkept-writes")?;
+
+    let failing = second.pid();
+    site.segue(0, "upgrade rollback --force")?;
+    await_condition("the server has ended", || Ok(second.pid() != failing || second.connect().is_err()))?;
+    let _may_be_set_aside = std::fs::remove_dir(obstacle);
+    await_condition(
+        "the rollback has ended",
+        || Ok(site.status()?["transaction"]["phase"] == "rolled-back"),
+    )?;
+    ensure!(second.ask::<bool>("EXISTS rightful")?, "the server has not synced");
+    Ok(())
 }
 
 #[test]

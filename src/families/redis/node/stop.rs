@@ -276,8 +276,13 @@ impl Node<'_> {
                     self.reporter
                         .note(format!("killing the replica, which refuses to stop{}", server.log_tail("")));
                     process.map(Process::kill).transpose()?;
+                } else {
+                    ensure!(
+                        requests < STOP_REQUESTS_MAX,
+                        "the server refuses to stop{}",
+                        server.log_tail("")
+                    );
                 }
-                ensure!(requests < STOP_REQUESTS_MAX, "the server refuses to stop{}", server.log_tail(""));
                 requests += 1;
             }
             process.map(Process::terminate).transpose()?;
