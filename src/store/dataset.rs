@@ -9,6 +9,10 @@ pub struct Dataset {
     pub history: String,
     /// The previous replication ID, if this history continues another one after a promotion or a restart from a snapshot.
     pub earlier_history: Option<String>,
+    /// The replication offset.
+    pub offset: u64,
+    /// The offset up to which the earlier history is included.
+    pub branch_offset: Option<u64>,
     /// The run ID, which identifies the server process.
     pub run: String,
     pub uptime: Duration,
@@ -23,12 +27,25 @@ impl Dataset {
     /// counts as empty as long as it has fewer than half of the replica's keys.
     #[must_use]
     pub fn is_wiped_by(&self, master: &Self) -> bool {
+        let is_empty = master.keys == 0 || master.earlier_history.is_none() && self.dwarfs_restarted(master);
+        self.would_be_replaced_by(master) && is_empty
+    }
+
+    /// Returns whether `master` has started while this replica was disconnected, and has fewer than half of its keys.
+    #[must_use]
+    pub fn dwarfs_restarted(&self, master: &Self) -> bool {
         /// Tolerance for comparing uptimes, which servers report in whole seconds.
         const ROUNDING: Duration = Duration::from_secs(2);
-        let has_started_anew =
-            master.earlier_history.is_none() && master.uptime <= self.unlinked_for.saturating_add(ROUNDING);
-        let is_empty = master.keys == 0 || has_started_anew && master.keys < self.keys / 2;
-        self.would_be_replaced_by(master) && is_empty
+        master.uptime <= self.unlinked_for.saturating_add(ROUNDING) && master.keys < self.keys / 2
+    }
+
+    /// Returns whether this dataset may have writes that `master` lacks. Unlike [`Self::would_be_replaced_by`], that includes the
+    /// writes since a snapshot from which `master` has restarted.
+    #[must_use]
+    pub fn is_ahead_of(&self, master: &Self) -> bool {
+        let has_passed_branch = master.earlier_history.as_ref() == Some(&self.history)
+            && master.branch_offset.is_some_and(|branch_offset| self.offset > branch_offset);
+        self.would_be_replaced_by(master) || self.keys > 0 && has_passed_branch
     }
 
     /// Returns whether a sync from `master` would discard existing data: this dataset has keys, and the master's replication
@@ -72,6 +89,20 @@ mod tests {
         ] {
             assert_eq!(later.descends_from(&empty), descends, "{what}");
         }
+    }
+
+    #[test]
+    fn a_replica_is_ahead_of_a_master_that_has_restarted_from_an_older_snapshot() {
+        let replica = Dataset { keys: 100, history: "a".into(), offset: 900, ..Dataset::default() };
+        let restarted = |earlier: &str, branch_offset| Dataset {
+            history: "b".into(),
+            earlier_history: Some(earlier.into()),
+            branch_offset: Some(branch_offset),
+            ..Dataset::default()
+        };
+        assert!(replica.is_ahead_of(&restarted("a", 899)));
+        assert!(replica.is_ahead_of(&restarted("before a", 900)));
+        assert!(!replica.is_ahead_of(&restarted("a", 900)), "its keys have only expired");
     }
 
     #[test]

@@ -236,7 +236,7 @@ impl Store for RedisDriver {
 
     async fn branch_offset(&self, store: Option<&StoreAddress>) -> Option<u64> {
         let options = self.options_of(store).await.ok()?;
-        read_info(&options).await.ok()?.number("second_repl_offset").checked_sub(1)
+        read_info(&options).await.ok()?.branch_offset()
     }
 
     async fn origin(&self, store: Option<&StoreAddress>) -> Origin {

@@ -160,6 +160,11 @@ impl Info {
         self.get("master_replid2").filter(|id| id.contains(|digit| digit != '0'))
     }
 
+    /// Returns the offset up to which the server shares the history of its second replication ID.
+    pub fn branch_offset(&self) -> Option<u64> {
+        self.number("second_repl_offset").checked_sub(1)
+    }
+
     /// Summarizes the server's data set: key count, replication history and uptime. Returns `None` while the server is loading.
     pub fn dataset(&self) -> Option<Dataset> {
         let seconds = |name| self.get(name)?.parse().ok().map(Duration::from_secs);
@@ -168,6 +173,8 @@ impl Info {
             keys: self.keys(),
             history: self.replication_id()?.to_owned(),
             earlier_history: self.second_replication_id().map(str::to_owned),
+            offset: self.offset().unwrap_or_default(),
+            branch_offset: self.branch_offset(),
             run: self.get("run_id")?.to_owned(),
             uptime,
             // A replica that has never had a link reports -1, or the time since the epoch.

@@ -72,7 +72,12 @@ pub async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static st
     }
 
     let was_empty = empty.lock().get(&master).is_some_and(|empty| offered.descends_from(empty));
-    if !(own.is_wiped_by(&offered) || was_empty && own.would_be_replaced_by(&offered)) {
+    // A snapshot gives a restarted master an earlier history, as a promotion does, so only its origin tells them apart.
+    let may_be_outdated = own.is_ahead_of(&offered) && own.dwarfs_restarted(&offered);
+    let is_outdated = may_be_outdated
+        && directory.is_master(&master).await
+        && directory.origin(&master).await.has_configured_role;
+    if !(own.is_wiped_by(&offered) || is_outdated || was_empty && own.is_ahead_of(&offered)) {
         return None;
     }
     // The replica may instead have been a second master, whose clients have written more than the rightful one has.

@@ -172,6 +172,34 @@ fn replicas_refuse_an_empty_master_until_the_operator_accepts_it() -> Result<()>
     Ok(())
 }
 
+#[test]
+fn replicas_refuse_a_master_that_has_lost_most_keys_to_an_old_snapshot_and_the_rollback_keeps_them()
+-> Result<()> {
+    let mut site = trio(&RELEASES, "save 900 1\n")?;
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    let at = *site.masters().first().context("there is no master")?;
+    let (master, replica) = (&site.nodes[at], &site.nodes[(at + 1) % 3]);
+    await_saved_role(master, false)?;
+    master.ask::<()>("SET saved 1")?;
+    master.ask::<()>("SAVE")?;
+    (0..20).try_for_each(|number| master.ask::<()>(&format!("SET unsaved-{number} 1")))?;
+    site.nodes.iter().try_for_each(|node| await_key(node, "unsaved-19"))?;
+
+    master.crash()?;
+    master.start(RELEASES[1], &[])?;
+    await_text(&site, "upgrade explain", "[empty-master]")?;
+    ensure!(replica.ask::<u8>("GET unsaved-19")? == 1);
+
+    let result = site.upgrade("rollback --force")?;
+    let is_in_kept_snapshot = |node: &Node| {
+        let snapshot = fs::read(node.dir.join("kept-by-rollback-1/dump.rdb")).unwrap_or_default();
+        String::from_utf8_lossy(&snapshot).contains("unsaved-19")
+    };
+    ensure!(site.nodes.iter().any(is_in_kept_snapshot), "{result}");
+    Ok(())
+}
+
 /// Starts an upgrade that pauses after the switchover, because the old master can't be upgraded. Returns the new master's index.
 fn pause_after_the_switchover(site: &mut Site) -> Result<usize> {
     let port = site.nodes[0].port;
