@@ -240,6 +240,10 @@ pub(super) fn describe_doubt(
 ) -> String {
     let shown = by_time_of_day(revival);
     let describe = |node: &PeerName| match shown.copies.get(node) {
+        Some(copy) if copy.has_led_to_the_end && *node != revival.master => {
+            let described = describe_copy(node, copy, revival.began_at_ms);
+            format!("{described} (a master too, so it may lack the last writes of {})", revival.master)
+        }
         Some(copy) => describe_copy(node, copy, revival.began_at_ms),
         None => format!("nothing is known of {node}, whose sidecar has not answered"),
     };

@@ -173,6 +173,13 @@ fn a_doubt_lists_every_copy_with_its_age() {
 }
 
 #[test]
+fn a_doubt_identifies_a_second_master() {
+    let leading = DataCopy { has_led_to_the_end: true, ..log(FAILED_AT_S) };
+    let doubt = describe_doubt(&revival(&[leading.clone(), leading]), &shard(), None, &KeptFiles::new());
+    assert!(doubt.contains("n1, 1m old; ") && doubt.contains("n2, 1m old (a master too, "), "{doubt}");
+}
+
+#[test]
 fn a_running_replica_is_preferred_to_a_log_that_may_have_lost_its_end() {
     let after_reboot = DataCopy { is_current: false, complete_until_ms: None, ..log(FAILED_AT_S) };
     let at_ms = Some((FAILED_AT_S - 1) * 1000);
