@@ -43,7 +43,8 @@ impl DataFiles {
     /// A file can be neither linked nor copied.
     pub fn keep(&self, dir: &Path) -> Result<Option<PathBuf>> {
         let mut names = self.all(dir);
-        names.retain(|name| *name != self.nodes);
+        // Whatever else is in the snapshot's place must not prevent the log from being kept.
+        names.retain(|name| *name != self.nodes && !dir.join(name).is_dir());
         if names.is_empty() {
             return Ok(None);
         }
@@ -94,6 +95,15 @@ mod tests {
             snapshot.as_file().set_modified(at(modified_ms)).unwrap();
             assert_eq!(saved_at(snapshot.path()).unwrap(), at(saved_ms));
         }
+    }
+
+    #[test]
+    fn a_directory_in_place_of_the_snapshot_does_not_prevent_keeping_the_log() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("dump.rdb")).unwrap();
+        fs::write(dir.path().join("appendonly.aof"), "*1\r\n").unwrap();
+        let kept = DataFiles::of(&Settings::new()).keep(dir.path()).unwrap().unwrap();
+        assert!(kept.join("appendonly.aof").is_file());
     }
 
     #[test]
