@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     cli::{deployed::host_names::HostNames, output::table::escape_control},
-    diagnosis::{causes::Cause, line::all_lines, obstacles, outcome},
+    diagnosis::{causes::Cause, line::all_lines, obstacles, outcome, problems::UNFIT_MASTER_REFUSALS},
     wording,
 };
 
@@ -157,7 +157,12 @@ impl EventLines {
 
     fn new_notices(&mut self, status: &FullStatus) -> Vec<String> {
         let earlier = std::mem::replace(&mut self.notices, render::lasting_problems(status));
-        let new: Vec<_> = self.notices.iter().filter(|notice| !earlier.contains(notice)).cloned().collect();
+        // A refusal's message has key counts, which change with every attempt to sync.
+        let is_known = |notice: &Cause| {
+            let is_refusal = UNFIT_MASTER_REFUSALS.contains(&&*notice.code);
+            earlier.iter().any(|known| known == notice || is_refusal && known.code == notice.code)
+        };
+        let new: Vec<_> = self.notices.iter().filter(|notice| !is_known(notice)).cloned().collect();
         new.iter().flat_map(|notice| self.report(notice)).collect()
     }
 

@@ -267,7 +267,8 @@ pub(super) fn lasting_problems(status: &FullStatus) -> Vec<Cause> {
         unkept_writes.label(),
     ];
     let mut problems = problems::reported(&status.nodes);
-    problems.retain(|problem| lasting.contains(&&*problem.code));
+    let is_lasting = |code: &str| lasting.contains(&code) || problems::UNFIT_MASTER_REFUSALS.contains(&code);
+    problems.retain(|problem| is_lasting(&problem.code));
     problems.extend(unconfirmed_rollback(status));
     problems
 }
