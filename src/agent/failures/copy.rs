@@ -42,6 +42,7 @@ impl Round<'_> {
             yielded_to: demoted.and_then(|(own, _)| self.node.followed_node(own)),
             has_led_to_the_end: if loaded.is_some() { leads } else { led_when_last_seen },
             had_log: self.upkeep.last_known().is_some_and(|known| known.has_current_log),
+            keys: self.upkeep.last_known().map(|known| known.keys),
             run: loaded.and_then(|own| own.run_id.clone()),
             is_original: !self.is_changed(),
             is_hung: self.transaction.outage_of(name) == Some(ServerOutage::Hung),

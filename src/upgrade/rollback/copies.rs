@@ -66,13 +66,34 @@ pub(super) fn select(revival: &Revival, shard: &[PeerName], kept_files: &KeptFil
     Selection { chosen: Some(ChosenCopy { node: node.clone(), copy: copy.clone(), assurance }), doubts }
 }
 
+/// Rules out the copy of a master that has restarted without a log, if a running replica with another history has more than twice
+/// its keys. That copy is the latest, but the replica has been refused a sync from it because it would lose most of the data.
+pub(super) fn without_depleted_master(revival: &Revival) -> Revival {
+    let mut revival = revival.clone();
+    let Some(own) = revival.copies.get(&revival.master) else { return revival };
+    let dwarfs_it = |other: &DataCopy| {
+        let has_most_keys = own.keys.zip(other.keys).is_some_and(|(own, other)| own < other / 2);
+        has_most_keys && other.source == CopySource::Memory && !shares_history(own, other)
+    };
+    if !own.is_serving()
+        && revival.copies.values().any(dwarfs_it)
+        && let Some(own) = revival.copies.get_mut(&revival.master)
+    {
+        own.obstacle.get_or_insert_with(|| "it has lost most of the keys in a restart".to_owned());
+    }
+    revival
+}
+
+fn shares_history(copy: &DataCopy, other: &DataCopy) -> bool {
+    let positions = copy.position.as_ref().zip(other.position.as_ref());
+    positions.is_some_and(|((history, _), (other_history, _))| history == other_history)
+}
+
 /// Returns the nodes whose copies can't be compared with the chosen one by offset. Once a master has lost writes, a later copy no
 /// longer includes an earlier one.
 pub(super) fn incomparable(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerName> {
-    let history = |copy: &DataCopy| copy.position.as_ref().map(|(history, _)| history.clone());
     let is_incomparable = |(node, copy): &(&PeerName, &DataCopy)| {
-        let shares_history = history(copy).is_some() && history(copy) == history(&chosen.copy);
-        **node != chosen.node && copy.source != CopySource::Nothing && !shares_history
+        **node != chosen.node && copy.source != CopySource::Nothing && !shares_history(copy, &chosen.copy)
     };
     revival.copies.iter().filter(is_incomparable).map(|(node, _)| node.clone()).collect()
 }

@@ -180,6 +180,22 @@ fn a_doubt_identifies_a_second_master() {
 }
 
 #[test]
+fn a_restarted_master_s_later_snapshot_is_not_chosen_if_it_has_lost_most_keys() {
+    let at_ms = Some((FAILED_AT_S - 30) * 1000);
+    let replica = DataCopy { keys: Some(100), written_at_ms: at_ms, complete_until_ms: at_ms, ..memory(9) };
+    let choice_with = |keys| {
+        let at_ms = Some(FAILED_AT_S * 1000);
+        let later =
+            DataCopy { written_at_ms: at_ms, complete_until_ms: at_ms, position: None, ..snapshot(1) };
+        let revival = revival(&[DataCopy { keys: Some(keys), ..later }, replica.clone(), replica.clone()]);
+        let chosen = select(&without_depleted_master(&revival), &shard(), &KeptFiles::new()).chosen.unwrap();
+        (chosen.node == revival.master, chosen.assurance)
+    };
+    assert_eq!(choice_with(49), (false, Assurance::Accepted));
+    assert_eq!(choice_with(50), (true, Assurance::Newest));
+}
+
+#[test]
 fn a_running_replica_is_preferred_to_a_log_that_may_have_lost_its_end() {
     let after_reboot = DataCopy { is_current: false, complete_until_ms: None, ..log(FAILED_AT_S) };
     let at_ms = Some((FAILED_AT_S - 1) * 1000);

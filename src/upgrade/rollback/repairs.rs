@@ -151,6 +151,9 @@ pub struct DataCopy {
     pub silent_since_ms: Option<u64>,
     /// When it last saw the server accept writes.
     pub led_at_ms: Option<u64>,
+    /// The number of keys that the server had when the sidecar last saw it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys: Option<u64>,
     /// Whether the server was accepting writes when the sidecar last saw it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_led_to_the_end: bool,

@@ -201,9 +201,11 @@ impl Transaction {
             *index = Index::new(self);
             return Progress::Overtaken;
         }
-        let Some(Repairs { kept_files, accepts_older_copy, .. }) = self.repairs() else {
+        let Some(Repairs { kept_files, accepts_older_copy, restarted_masters, .. }) = self.repairs() else {
             return Progress::Continues;
         };
+        let has_restarted = restarted_masters.contains(&revival.master);
+        let revival = &if has_restarted { copies::without_depleted_master(revival) } else { revival.clone() };
         let Selection { chosen, mut doubts } = copies::select(revival, &shard, kept_files);
         let is_permitted =
             |chosen: &&ChosenCopy| chosen.assurance != Assurance::Accepted || *accepts_older_copy;

@@ -173,7 +173,7 @@ fn replicas_refuse_an_empty_master_until_the_operator_accepts_it() -> Result<()>
 }
 
 #[test]
-fn replicas_refuse_a_master_that_has_lost_most_keys_to_an_old_snapshot_and_the_rollback_keeps_them()
+fn replicas_refuse_a_master_that_has_lost_most_keys_to_an_old_snapshot_and_the_rollback_restores_them()
 -> Result<()> {
     let mut site = trio(&RELEASES, "save 900 1\n")?;
     site.init(&[], "")?;
@@ -188,16 +188,14 @@ fn replicas_refuse_a_master_that_has_lost_most_keys_to_an_old_snapshot_and_the_r
 
     master.crash()?;
     master.start(RELEASES[1], &[])?;
-    await_text(&site, "upgrade explain", "[empty-master]")?;
+    await_text(&site, "upgrade status", "[empty-master]")?;
     ensure!(replica.ask::<u8>("GET unsaved-19")? == 1);
 
-    let result = site.upgrade("rollback --force")?;
-    let is_in_kept_snapshot = |node: &Node| {
-        let snapshot = fs::read(node.dir.join("kept-by-rollback-1/dump.rdb")).unwrap_or_default();
-        String::from_utf8_lossy(&snapshot).contains("unsaved-19")
-    };
-    ensure!(site.nodes.iter().any(is_in_kept_snapshot), "{result}");
-    Ok(())
+    master.stop()?;
+    let roll_back = |options: &str| site.segue(0, &format!("upgrade rollback --wait --timeout 9m {options}"));
+    assert_fails_with(roll_back("--force"), &["it has lost most of the keys"])?;
+    roll_back("--accept-losses")?;
+    site.nodes.iter().try_for_each(|node| await_key(node, "unsaved-19"))
 }
 
 /// Starts an upgrade that pauses after the switchover, because the old master can't be upgraded. Returns the new master's index.
