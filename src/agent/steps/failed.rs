@@ -359,7 +359,7 @@ impl StepContext<'_> {
     }
 
     /// Kills a replica that can't save, and has no link. It would refuse to exit, and its saves may be why it can't sync. The host's
-    /// helper kills only a replica that has its link, because it doesn't know of writes that the master lacks.
+    /// helper kills only a replica that has its link, because it has no other proof that the master has the data.
     pub(super) async fn kill_if_unable_to_exit(
         &self,
         own: &StoreStatus,
@@ -369,8 +369,12 @@ impl StepContext<'_> {
         // A save that has failed in a shutdown or a sync doesn't show in the server's status.
         let has_refused = run.action.id.attempt > 1;
         let cannot_save = has_refused || upkeep.last_known().is_some_and(|known| known.fails_to_save);
-        let is_expendable = !own.is_master && !own.link_up && !run.may_be_ahead && !self.keeps_role();
-        if !(cannot_save && is_expendable) || self.serving_master().await.is_none() {
+        if !cannot_save || own.is_master || own.link_up || self.keeps_role() {
+            return Ok(());
+        }
+        let Some(master) = self.serving_master().await else { return Ok(()) };
+        let is_included = self.node.sightings.lock().is_included_in(&master);
+        if !(is_included || self.transaction.has_settled_writes_of(&self.node.name, &own.replication_id)) {
             return Ok(());
         }
         run.output.push("the replica has no link, and may refuse to exit".to_owned());
