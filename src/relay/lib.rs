@@ -441,6 +441,7 @@ impl RelayContext {
     /// Sets the master on which the mesh has agreed, which links to the master prefer to any other claimant.
     #[doc(hidden)]
     pub fn set_agreed_master(&self, master: Option<PeerName>) {
+        self.unfit_masters.set_agreed(master.clone());
         self.master.set_agreed(master);
     }
 

@@ -172,12 +172,6 @@ impl MasterFinder {
         self.known.read().last.as_ref().map(|(node, _)| node.clone())
     }
 
-    /// Returns the master on which the mesh has agreed, if it currently has one.
-    #[doc(hidden)]
-    pub fn agreed(&self) -> Option<PeerName> {
-        self.known.read().agreed.clone()
-    }
-
     /// Sets the master on which the mesh has agreed, if it currently has one.
     #[doc(hidden)]
     pub fn set_agreed(&self, master: Option<PeerName>) {

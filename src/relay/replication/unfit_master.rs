@@ -23,6 +23,13 @@ pub struct UnfitMasters {
     /// even after clients have written to it, until it restarts or syncs from another server.
     empty: Mutex<HashMap<PeerName, Dataset>>,
     deposed: Mutex<Option<PeerName>>,
+    agreed: Mutex<Option<PeerName>>,
+}
+
+impl UnfitMasters {
+    pub fn set_agreed(&self, master: Option<PeerName>) {
+        *self.agreed.lock() = master;
+    }
 }
 
 impl RelayContext {
@@ -36,7 +43,7 @@ impl RelayContext {
 /// Returns the label and the explanation for refusing a replica's sync request, if a full sync would destroy newer data.
 pub async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static str, String)> {
     let directory = &context.directory;
-    let UnfitMasters { empty, deposed } = &context.unfit_masters;
+    let UnfitMasters { empty, deposed, agreed } = &context.unfit_masters;
     let peer = link.peer(directory.own_name());
     let Some(release) = context.sessions.translation.governing_pin(peer.as_ref()) else {
         empty.lock().clear();
@@ -60,7 +67,7 @@ pub async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static st
     }
 
     // A replica at the end of a chain still has its link, so it would serve the sync.
-    let is_agreed = context.master.agreed().as_ref() == Some(&replica) && own.keys > 0;
+    let is_agreed = agreed.lock().as_ref() == Some(&replica) && own.keys > 0;
     if is_agreed
         && !directory.is_master(&master).await
         && directory.origin(&replica).await.has_configured_role
