@@ -374,7 +374,9 @@ impl StepContext<'_> {
         }
         let Some(master) = self.serving_master().await else { return Ok(()) };
         let is_included = self.node.sightings.lock().is_included_in(&master);
-        if !(is_included || self.transaction.has_settled_writes_of(&self.node.name, &own.replication_id)) {
+        let is_settled =
+            divergence::are_writes_settled(&self.transaction, &self.node.name, &own.replication_id);
+        if !(is_included || is_settled) {
             return Ok(());
         }
         run.output.push("the replica has no link, and may refuse to exit".to_owned());

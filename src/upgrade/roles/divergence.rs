@@ -118,16 +118,15 @@ pub fn has_unkept_writes(view: &View) -> bool {
     }
 }
 
-impl Transaction {
-    /// Returns whether a node's diverged writes in `history` are kept in files, or have been given up.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_settled_writes_of(&self, node: &PeerName, history: &str) -> bool {
-        let copy = self.repairs().and_then(|repairs| repairs.diverged.get(node));
-        let copy = copy.filter(|copy| copy.position.0 == history);
-        copy.is_some_and(|copy| copy.is_kept() || self.gives_up_unkept_data(node))
-    }
+/// Returns whether a node's diverged writes in `history` are kept in files, or have been given up.
+#[must_use]
+pub fn are_writes_settled(transaction: &Transaction, node: &PeerName, history: &str) -> bool {
+    let copy = transaction.repairs().and_then(|repairs| repairs.diverged.get(node));
+    let copy = copy.filter(|copy| copy.position.0 == history);
+    copy.is_some_and(|copy| copy.is_kept() || transaction.gives_up_unkept_data(node))
+}
 
+impl Transaction {
     /// Returns whether the operator has accepted the loss of a node's data that can't be kept. A second master's may also hold up a
     /// revival, whose message has another waiver, so either one is enough.
     pub(crate) fn gives_up_unkept_data(&self, node: &PeerName) -> bool {
