@@ -36,6 +36,8 @@ pub struct CommandCounters {
     pub rejected: u64,
     /// Number of failures that clients are meant to repair, such as a script that has to be loaded again.
     pub repairable: u64,
+    /// Maximum number of failures that only pass on the excused error of a command within this one.
+    pub passed_on: u64,
     pub micros: u64,
     /// Whether the command runs a script.
     pub is_script: bool,

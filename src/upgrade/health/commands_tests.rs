@@ -16,9 +16,11 @@ enum Reply {
     Rejected(&'static str),
     NoScript,
     Moved,
+    /// A script whose write a replica has refused.
+    ReadOnly,
 }
 
-use Reply::{Fails, Moved, NoScript, Ok, Rejected};
+use Reply::{Fails, Moved, NoScript, Ok, ReadOnly, Rejected};
 
 type Traffic<'a> = &'a [(&'static str, Reply, u64)];
 
@@ -32,13 +34,18 @@ fn count(totals: &mut Workload, traffic: Traffic<'_>) {
             NoScript => (times, times, Some("NOSCRIPT")),
             Rejected(code) => (0, 0, Some(code)),
             Moved => (0, 0, None),
+            ReadOnly => (times, times, None),
         };
         command.executed += executed;
         command.failed += failed;
         command.rejected += times - executed;
         command.repairable += if matches!(reply, NoScript) { times } else { 0 };
         command.micros += 10 * executed;
-        totals.excused += if matches!(reply, Moved) { times } else { 0 };
+        if matches!(reply, ReadOnly) {
+            command.passed_on += times;
+            totals.commands.entry("SET".to_owned()).or_default().rejected += times;
+        }
+        totals.excused += if matches!(reply, Moved | ReadOnly) { times } else { 0 };
         if let Some(code) = code {
             *totals.errors.entry(code.to_owned()).or_default() += times;
         }
@@ -122,6 +129,13 @@ fn harmless_errors_are_no_finding() {
     at_connect.run(INTERVALS_MIN - 1, &[("GET", Fails("ERR"), 500)]);
     at_connect.run(1, &[("GET", Ok, 500)]);
     assert_eq!(at_connect.run(INTERVALS_MIN - 1, &[("GET", Fails("ERR"), 500)]), NONE);
+}
+
+#[test]
+fn a_script_is_no_finding_while_it_fails_only_for_its_refused_writes() {
+    let mut server = Server::after(&[("EVAL", Ok, 100)]);
+    assert_eq!(server.run(10, &[("EVAL", ReadOnly, 50)]), NONE);
+    assert_eq!(server.run(INTERVALS_MIN, &[("EVAL", ReadOnly, 50), ("EVAL", Fails("ERR"), 10)]), ["EVAL"]);
 }
 
 #[test]

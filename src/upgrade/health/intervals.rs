@@ -21,6 +21,7 @@ pub fn between(earlier: &Workload, later: &Workload) -> Option<Workload> {
             failed: now.failed.checked_sub(before.failed)?,
             rejected: now.rejected.checked_sub(before.rejected)?,
             repairable: now.repairable.saturating_sub(before.repairable),
+            passed_on: now.passed_on.saturating_sub(before.passed_on),
             micros: now.micros.checked_sub(before.micros)?,
             is_script: now.is_script,
         };
@@ -53,13 +54,13 @@ pub enum Bound {
 pub fn calls(workload: &Workload, bound: Bound) -> impl Iterator<Item = (&String, &CommandCounters, Calls)> {
     let all_rejected =
         workload.commands.values().fold(0, |sum: u64, command| sum.saturating_add(command.rejected));
-    // The others have occurred within a script, or have ended a blocking call.
+    // The others have ended a call that was being executed, such as a blocking one.
     let excused_failures = workload.excused.saturating_sub(all_rejected);
     let used = workload.commands.iter().map(move |(name, counters)| {
         let (rejected, failed) = match bound {
             Bound::FewestFailures => (
                 counters.rejected.saturating_sub(workload.excused),
-                counters.failed.saturating_sub(excused_failures),
+                counters.failed.saturating_sub(excused_failures.max(counters.passed_on)),
             ),
             Bound::MostFailures => {
                 (counters.rejected.min(all_rejected.saturating_sub(workload.excused)), counters.failed)

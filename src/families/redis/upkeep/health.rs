@@ -108,6 +108,7 @@ pub fn workload(info: &Info) -> Workload {
         *sum = sum.saturating_add(field(fields, "count"));
     }
     let missing_scripts = errors.get("NOSCRIPT").copied().unwrap_or_default();
+    let refused_script_writes = refused_script_writes(info);
 
     let mut commands = BTreeMap::<_, CommandCounters>::new();
     for (name, fields) in info.entries("cmdstat_") {
@@ -118,6 +119,11 @@ pub fn workload(info: &Info) -> Workload {
         }
         let repairable = if name.starts_with("EVALSHA") { missing_scripts } else { 0 };
         let is_script = SCRIPTS.contains(&&*name);
+        let passed_on = match &*name {
+            "EXEC" => excused,
+            _ if is_script => refused_script_writes,
+            _ => 0,
+        };
         let sum = commands.entry(name).or_default();
         *sum = CommandCounters {
             executed: sum.executed.saturating_add(field(fields, "calls")),
@@ -125,6 +131,7 @@ pub fn workload(info: &Info) -> Workload {
             rejected: sum.rejected.saturating_add(field(fields, "rejected_calls")),
             micros: sum.micros.saturating_add(field(fields, "usec")),
             repairable,
+            passed_on,
             is_script,
         };
     }
@@ -140,6 +147,15 @@ pub fn workload(info: &Info) -> Workload {
         data_bytes: assess::usage(info).data_bytes.saturating_sub(info.number("used_memory_startup")),
         evictions: info.number("evicted_keys"),
     }
+}
+
+/// Returns how many scripts may have failed only because the server accepts no writes. It counts one error for each, but both a
+/// rejected write and a failed script.
+fn refused_script_writes(info: &Info) -> u64 {
+    let count = |code| info.get(&format!("errorstat_{code}")).map_or(0, |fields| field(fields, "count"));
+    // Before 7.0, every error in a script has the same code.
+    let unspecified = if info.is_since(7, 0) || info.is_master() { 0 } else { count("ERR") };
+    count("READONLY").saturating_add(count("NOREPLICAS")).saturating_add(unspecified)
 }
 
 /// Returns a number from a list such as `calls=1,usec=2`, or 0.
@@ -190,11 +206,27 @@ mod tests {
             rejected: 0,
             micros: 80,
             repairable: 6,
+            passed_on: 2,
             is_script: true,
         };
         assert_eq!(found.commands, [("EVALSHA".to_owned(), evalsha), ("XGROUP".to_owned(), xgroup)].into());
         assert_eq!(found.errors, [("BUSYGROUP".to_owned(), 3), ("NOSCRIPT".to_owned(), 6)].into());
         assert_eq!((found.excused, found.counts_failures), (7, true));
+    }
+
+    #[test]
+    fn scripts_and_transactions_pass_on_the_errors_of_refused_writes() {
+        let passed_on = |version: &str, role: &str| {
+            let info = format!(
+                "redis_version:{version}\r\nrole:{role}\r\ncmdstat_eval:calls=9\r\ncmdstat_exec:calls=9\r\ncmdstat_set:calls=9\r\n\
+                errorstat_READONLY:count=1\r\nerrorstat_NOREPLICAS:count=2\r\nerrorstat_MOVED:count=4\r\nerrorstat_ERR:count=8\r\n"
+            );
+            let commands = workload(&info.into()).commands;
+            ["EVAL", "EXEC", "SET"].map(|name| commands[name].passed_on)
+        };
+        assert_eq!(passed_on("8.0.6", "slave"), [3, 7, 0]);
+        assert_eq!(passed_on("6.2.14", "master"), [3, 7, 0]);
+        assert_eq!(passed_on("6.2.14", "slave"), [11, 7, 0]);
     }
 
     #[test]
