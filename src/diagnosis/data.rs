@@ -113,6 +113,13 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
             format!("the master lacks any writes that {nodes} accepted as a second master"),
         ));
     }
+    reasons.extend(repairs.unwatched.iter().map(|node| {
+        let doubt = format!(
+            "{node} restarted or changed roles while its sidecar was down or cut off, so if somebody promoted it in that time, \
+             the master lacks the writes that it accepted"
+        );
+        (DataLoss::Unknown, doubt)
+    }));
     if !repairs.unkept.is_empty() {
         let nodes = names(repairs.unkept.keys());
         reasons.push((

@@ -18,6 +18,9 @@ pub trait HealthControl: Send + Sync {
     /// Returns the process that has last answered a query for the local server's status.
     fn last_process(&self) -> Option<ServerProcess>;
 
+    /// Queries what shows of the local server's earlier roles.
+    async fn role_trace(&self) -> Result<RoleTrace, DriverError>;
+
     /// Finds out how a process of the local server has ended, which had these `settings`.
     fn end_of(&self, process: &ServerProcess, settings: &Settings) -> ProcessEnd;
 }
@@ -28,4 +31,13 @@ pub struct ServerProcess {
     pub run: String,
     /// The process ID, as the server sees it.
     pub pid: u64,
+}
+
+/// A server can't have had another role between two equal readings of this.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RoleTrace {
+    /// The run ID of the process.
+    pub run: String,
+    /// Number of commands that have assigned it a role.
+    pub orders: u64,
 }

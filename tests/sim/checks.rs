@@ -560,7 +560,7 @@ impl World {
         let server = &self.servers[from];
         // Without a log, it may have to win an election.
         let may_have_lost_writes =
-            server.has_configured_role && server.role == Role::Parked && !server.lacks_offset;
+            server.has_configured_role() && server.role == Role::Parked && !server.lacks_offset;
         self.setup.is_fenced()
             && !may_have_lost_writes
             && self.is_agreed(from)

@@ -5,7 +5,7 @@ use segue_api::{health::ProcessEnd, workload::Workload};
 use segue_config::StoreAddress;
 use segue_store::{
     cause::DriverError,
-    health::{HealthControl, ServerProcess},
+    health::{HealthControl, RoleTrace, ServerProcess},
     upkeep::Settings,
 };
 
@@ -25,6 +25,13 @@ impl HealthControl for Handle {
         self.lock().sidecars[self.node]
             .last_run
             .map(|run| ServerProcess { run: run.to_string(), pid: run.into() })
+    }
+
+    async fn role_trace(&self) -> Result<RoleTrace, DriverError> {
+        let world = self.lock();
+        let server = &world.servers[self.node];
+        let trace = RoleTrace { run: server.run.to_string(), orders: server.role_orders };
+        server.is_running.then_some(trace).ok_or_else(|| DriverError::NotYet("the server is down".to_owned()))
     }
 
     /// In half of the runs, the sidecars can read their servers' logs.

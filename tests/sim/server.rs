@@ -78,8 +78,8 @@ pub struct Server {
     pub role: Role,
     /// The role in the config file, which a restart restores.
     pub configured: Role,
-    /// True until a command changes the role that the server has started in.
-    pub has_configured_role: bool,
+    /// Number of commands that have assigned this process a role.
+    pub role_orders: u64,
     /// Number of writes to the config file.
     pub config_revision: u32,
     pub is_linked: bool,
@@ -118,6 +118,10 @@ pub struct Server {
 }
 
 impl Server {
+    pub const fn has_configured_role(&self) -> bool {
+        self.role_orders == 0
+    }
+
     pub fn new(at: usize, shards: usize, release: Generation) -> Self {
         let role = if at < shards { Role::Master } else { Role::ReplicaOf(at % shards) };
         Self {
@@ -140,7 +144,7 @@ impl Server {
             fenced_at: 0,
             role,
             configured: role,
-            has_configured_role: true,
+            role_orders: 0,
             config_revision: 0,
             is_linked: true,
             history: 0,
@@ -247,7 +251,7 @@ impl World {
     }
 
     pub fn set_role(&mut self, at: usize, role: Role) {
-        self.servers[at].has_configured_role = false;
+        self.servers[at].role_orders += 1;
         if self.servers[at].role == role {
             return;
         }
@@ -362,7 +366,7 @@ impl World {
             sidecar.is_pinned && sidecar.agreed_master.as_ref() == Some(&self.names[at])
         };
         let server = &self.servers[at];
-        let requests_sync = server.has_configured_role && !server.is_linked && server.data != Data::EMPTY;
+        let requests_sync = server.has_configured_role() && !server.is_linked && server.data != Data::EMPTY;
         requests_sync && !self.servers[source].is_master() && (knows_master(at) || knows_master(source))
     }
 
@@ -399,7 +403,7 @@ impl World {
                 // A file that nobody may correct can restart it as a replica of a lagging replica, which closes a ring. Only a
                 // sidecar that knows the master can refuse that sync.
                 let has_outdated_file = self.ledger.is_master(at)
-                    && replica.has_configured_role
+                    && replica.has_configured_role()
                     && !source.is_master()
                     && !self.can_save_role(at)
                     && ![at, master].into_iter().any(|node| self.should_know_master(node, at));
@@ -498,7 +502,7 @@ impl World {
         }
         (server.files, server.role_since) = (Some(server.installed), self.now);
         server.ready_at = server.frozen_until.max(self.now);
-        server.has_configured_role = true;
+        server.role_orders = 0;
         (server.is_stray, server.is_parked_stray) = (role == Role::Master && !was_serving, false);
         if server.is_stray {
             self.seen.insert(Seen::StrayMaster);

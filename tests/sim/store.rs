@@ -345,7 +345,7 @@ impl Store for Handle {
         let origin = |world: &mut World| {
             let server = &world.servers[server];
             Origin {
-                has_configured_role: server.has_configured_role && world.setup.shape.shards == 1,
+                has_configured_role: server.has_configured_role() && world.setup.shape.shards == 1,
                 has_data_from_log: server.lacks_offset && server.data.offset > 0,
             }
         };

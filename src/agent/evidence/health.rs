@@ -1,4 +1,4 @@
-//! Watches this node's upgraded server for crashes and failing commands. It uses the readings that other tasks take anyway.
+//! Watches this node's upgraded server for crashes and failing commands, and reports what its sidecar has missed.
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
@@ -19,7 +19,9 @@ use segue_upgrade::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::blind_spots::{BlindSpots, Continuity, Missed};
 use crate::{
+    failures,
     mesh::Mesh,
     node::{Node, change::restarts_server},
     steps::old_store::OldStore,
@@ -45,11 +47,7 @@ struct HealthRecord {
     process: Option<WatchedProcess>,
     /// The run ID of the last process whose end has been reported.
     ended_run: Option<String>,
-    /// The run ID of the server's last known process, with either release.
-    last_run: Option<String>,
-    /// Whether this sidecar process has compared that with the running one. From then on, its polls show every restart.
-    #[serde(skip)]
-    is_last_run_checked: bool,
+    blind_spots: BlindSpots,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,6 +99,7 @@ impl HealthWatch {
     pub async fn run(&self) {
         let Some(upkeep) = self.node.upkeep() else { return };
         let mut states = self.mesh.states();
+        let mut continuity = Continuity::default();
         while self.mesh.next_round(&mut states).await {
             let state = self.mesh.state();
             let running = state.running().filter(|_| self.mesh.is_current());
@@ -109,7 +108,8 @@ impl HealthWatch {
             else {
                 continue;
             };
-            self.report_missed_restart(upkeep, transaction).await;
+            self.watch_roles(upkeep, transaction, &mut continuity).await;
+            self.report_missed(upkeep, transaction).await;
             if !runs_on_trial(transaction, &self.node.name) {
                 if self.change(transaction, |record| record.process.take()).is_some() {
                     self.save();
@@ -122,31 +122,52 @@ impl HealthWatch {
         }
     }
 
-    /// Reports a master without a log that has restarted while its sidecar was down, as with its host.
-    async fn report_missed_restart(&self, upkeep: &dyn Upkeep, transaction: &Transaction) {
+    /// Compares the server with how it was before any time in which this sidecar couldn't have dealt with a second master.
+    async fn watch_roles(&self, upkeep: &dyn Upkeep, transaction: &Transaction, continuity: &mut Continuity) {
         let Self { node, mesh, .. } = self;
-        let Some(run) = node.sightings.lock().last.as_ref().and_then(|(own, _)| own.run_id.clone()) else {
+        if mesh.status().leader.is_none() {
             return;
-        };
-        let (last_run, is_checked) =
-            self.change(transaction, |record| (record.last_run.clone(), record.is_last_run_checked));
-        let is_missed = !is_checked && last_run.as_ref().is_some_and(|last| *last != run);
-        let may_have_lost_writes = transaction.topology.is_master(&node.name)
-            && !restarts_server(transaction, &node.name)
-            && !upkeep.last_known().is_some_and(|known| known.has_current_log);
-        if is_missed && may_have_lost_writes {
-            let report = Proposal::Server {
-                transaction: transaction.id,
-                node: node.name.clone(),
-                report: ServerReport::Restarted,
-            };
-            if mesh.propose(report).await != Ok(EntryResponse::Done) {
+        }
+        let asked_at = node.clock.uptime();
+        let trace = node.clock.timeout(TIMERS.probe, upkeep.role_trace()).await.and_then(Result::ok);
+        let follows_gap = continuity.follows_gap(trace.is_some(), asked_at, node.clock.uptime());
+        let is_restarting = restarts_server(transaction, &node.name);
+        self.change_blind_spots(transaction, |spots| {
+            if is_restarting {
+                spots.expect_restart();
+            }
+            let Some(trace) = trace else { return };
+            spots.observe(trace, follows_gap);
+            if !is_restarting {
+                spots.end_restart();
+            }
+        });
+    }
+
+    async fn report_missed(&self, upkeep: &dyn Upkeep, transaction: &Transaction) {
+        let Self { node, mesh, .. } = self;
+        let missed = self.change(transaction, |record| record.blind_spots.missed);
+        let is_master = transaction.topology.is_master(&node.name);
+        let has_log = upkeep.last_known().is_some_and(|known| known.has_current_log);
+        // A sharded cluster lets no second master accept writes.
+        let may_have_strayed =
+            (missed.role_changes || missed.restart && !is_master) && !transaction.topology.has_shards();
+        let restarted = (missed.restart && is_master && !has_log).then_some(ServerReport::Restarted);
+        for report in restarted.into_iter().chain(may_have_strayed.then_some(ServerReport::Unwatched)) {
+            if !failures::report_server(node, mesh, transaction, report).await {
                 return;
             }
         }
-        let is_new = last_run.as_ref() != Some(&run);
-        self.change(transaction, |record| (record.last_run, record.is_last_run_checked) = (Some(run), true));
-        if is_new {
+        self.change_blind_spots(transaction, |spots| spots.missed = Missed::default());
+    }
+
+    fn change_blind_spots(&self, transaction: &Transaction, change: impl FnOnce(&mut BlindSpots)) {
+        let has_changed = self.change(transaction, |record| {
+            let before = record.blind_spots.clone();
+            change(&mut record.blind_spots);
+            record.blind_spots != before
+        });
+        if has_changed {
             self.save();
         }
     }

@@ -1,6 +1,7 @@
 //! Keeps this node's evidence on a rollback up to date in the agreed state, and answers inquiries.
 
 mod assessor;
+mod blind_spots;
 mod health;
 pub mod rehearsal;
 

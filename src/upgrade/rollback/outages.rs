@@ -27,6 +27,8 @@ pub enum ServerReport {
     Loaded { revival: u64, run: String },
     /// The master has come back from a crash without a log of its writes.
     Restarted,
+    /// The server has restarted as a replica, or has changed roles, while its sidecar couldn't watch it.
+    Unwatched,
     /// The files that may have newer writes are kept in this directory. `None` if there is none.
     KeptFiles(Option<String>),
     /// Data that may have newer writes can't be kept, for this reason.
@@ -65,6 +67,7 @@ impl Transaction {
             ServerReport::Served(served) => self.note_served_history(&node, served),
             ServerReport::Outgrown(why) => self.give_up_recovery(&node, &why),
             ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
+            ServerReport::Unwatched => drop(repairs.unwatched.insert(node)),
             ServerReport::CannotKeep(why) => {
                 repairs.unkept.insert(node.clone(), why.clone());
                 self.notice(&node, format!("its data may have newer writes, and can't be kept: {why}"));

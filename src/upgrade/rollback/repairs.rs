@@ -43,6 +43,9 @@ pub struct Repairs {
     /// The servers that were demoted as second masters, and may have accepted writes.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub second_masters: BTreeSet<PeerName>,
+    /// The servers that may have been second masters while their sidecars were down or cut off.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unwatched: BTreeSet<PeerName>,
     /// The nodes whose files may have writes that their master lacks, and have yet to be kept.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub files_to_keep: BTreeSet<PeerName>,

@@ -194,6 +194,44 @@ fn once_its_writes_are_waived_a_second_master_that_can_neither_save_nor_sync_is_
     Ok(())
 }
 
+/// Returns the output of a rollback after a replica's sidecar was down `meanwhile`, which gets that replica and the master.
+fn rollback_after_blind_spot(meanwhile: impl Fn(&Site, &Site) -> Result<()>) -> Result<String> {
+    let lab = upgraded()?;
+    let master = lab.await_in_sync()?;
+    let node = lab.nodes.iter().find(|node| node.site().is_ok_and(|site| site.port != master.port));
+    let node = node.context("no replica")?;
+    node.sidecar.kill9()?;
+    meanwhile(node.site()?, master)?;
+    node.restart_sidecar()?;
+    lab.await_in_sync()?;
+    lab.command(&["rollback", "--wait"])
+}
+
+#[test]
+fn a_second_master_that_its_sidecar_has_missed_casts_doubt_on_the_rollback() -> Result<()> {
+    for restarts in [false, true] {
+        let result = rollback_after_blind_spot(|second, master| {
+            make_second_master(second.connect()?, master.connect()?)?;
+            if restarts {
+                ensure!(second.kill());
+                second.run("start", "", None)?;
+                await_condition("the server is back", || Ok(second.connect().is_ok()))?;
+            }
+            let source = master.dial_address();
+            Ok(command!("REPLICAOF", source.ip().to_string(), source.port()).exec(&mut second.connect()?)?)
+        })?;
+        ensure!(result.contains("restarted or changed roles while its sidecar was down"), "{result}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_restart_of_a_sidecar_alone_casts_no_doubt_on_the_rollback() -> Result<()> {
+    let result = rollback_after_blind_spot(|_, _| Ok(()))?;
+    ensure!(result.contains("Nothing was lost."), "{result}");
+    Ok(())
+}
+
 #[test]
 fn a_master_that_restarts_from_a_snapshot_while_its_sidecar_is_down_casts_doubt_on_the_rollback() -> Result<()>
 {

@@ -8,12 +8,17 @@ pub async fn query(options: &ConnectOptions) -> Origin {
     pool::info(options, "all").await.map(|info| of(&info)).unwrap_or_default()
 }
 
+/// Returns how often the server has been assigned a role. Needs the section `commandstats`.
+pub fn role_orders(info: &Info) -> u64 {
+    let orders = info.calls().into_iter().filter(|(command, _)| ["replicaof", "slaveof"].contains(command));
+    orders.fold(0, |sum, (_, calls)| sum.saturating_add(calls))
+}
+
 fn of(info: &Info) -> Origin {
-    let was_assigned = info.calls().iter().any(|(command, _)| ["replicaof", "slaveof"].contains(command));
     // Depending on the release, a replica that has never synced reports 0 or 1.
     let has_no_offset = info.offset().is_some_and(|offset| offset <= 1);
     Origin {
-        has_configured_role: !was_assigned && !info.is_of_cluster(),
+        has_configured_role: role_orders(info) == 0 && !info.is_of_cluster(),
         has_data_from_log: info.is_set("aof_enabled") && has_no_offset && info.keys() > 0,
     }
 }

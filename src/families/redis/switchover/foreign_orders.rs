@@ -15,6 +15,7 @@ use segue_store::driver::ConnectOptions;
 use crate::{
     connection::{Connection, StoreError, client_field},
     info::Info,
+    server::origin::role_orders,
 };
 
 /// Interval at which the server's `REPLICAOF` count is sampled.
@@ -83,10 +84,7 @@ impl ForeignOrders {
             ask.cmd("INFO").arg("replication").cmd("INFO").arg("commandstats");
             let (replication, stats): (String, String) = store.ask_all(&ask).await?;
             let replication = Info::from(replication);
-            let stats = Info::from(stats);
-            let is_order = |name: &str| matches!(name, "replicaof" | "slaveof");
-            let orders = stats.calls().into_iter().filter(|(name, _)| is_order(name)).map(|(_, calls)| calls);
-            let orders: u64 = orders.sum();
+            let orders = role_orders(&Info::from(stats));
             // The list is long on a server with many clients.
             let from = if self.seen.lock().last.as_ref().is_some_and(|last| last.orders < orders) {
                 orderer(&store.ask::<String>(redis::cmd("CLIENT").arg("LIST")).await?)

@@ -10,7 +10,7 @@ use segue_api::{
 use segue_config::StoreAddress;
 use segue_store::{
     driver::DriverError,
-    health::{HealthControl, ServerProcess},
+    health::{HealthControl, RoleTrace, ServerProcess},
     upkeep::Settings,
 };
 
@@ -20,6 +20,7 @@ use crate::{
     files::path_of,
     info::Info,
     node::end_of_log,
+    server::origin::role_orders,
 };
 
 /// The commands of sidecars, replicas, Sentinels and monitoring, whose use changes with an upgrade.
@@ -83,6 +84,12 @@ impl HealthControl for RedisDriver {
 
     fn last_process(&self) -> Option<ServerProcess> {
         self.latest.lock().process.clone()
+    }
+
+    async fn role_trace(&self) -> Result<RoleTrace, DriverError> {
+        let options = self.options_of(None).await?;
+        let info = pool::info(&options, "all").await.map_err(not_yet(&options))?;
+        Ok(RoleTrace { run: info.get("run_id").unwrap_or_default().to_owned(), orders: role_orders(&info) })
     }
 
     fn end_of(&self, process: &ServerProcess, settings: &Settings) -> ProcessEnd {
