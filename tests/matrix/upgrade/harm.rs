@@ -199,6 +199,26 @@ fn redirections_and_a_reset_of_the_statistics_are_no_finding() -> Result<()> {
 }
 
 #[test]
+fn scripts_and_transactions_that_write_to_a_replica_are_no_finding() -> Result<()> {
+    let lab = Cluster::start(Plan::new("redis-7.0", "redis-8.0"))?;
+    let write_to = |site: &Site| {
+        let mut client = site.connect()?;
+        let script = command!("EVAL", "return redis.call('INCR', 'calls')", 0).exec(&mut client);
+        command!("MULTI").exec(&mut client)?;
+        let _refused_by_a_replica = command!("INCR", "calls").exec(&mut client);
+        anyhow::Ok(script.is_ok() & command!("EXEC").exec(&mut client).is_ok())
+    };
+    ensure!(write_to(lab.await_in_sync()?)?);
+    lab.command(&["start", "--to", lab.plan.to])?;
+    lab.await_phase("upgraded")?;
+    assert_harmless(&lab, || {
+        let accepted = lab.sites().map(|site| write_to(site)).collect::<Result<Vec<_>>>()?;
+        ensure!(accepted.iter().filter(|is_accepted| **is_accepted).count() == 1, "{accepted:?}");
+        Ok(())
+    })
+}
+
+#[test]
 #[ignore = "fetches Celery, RQ and BullMQ"]
 fn job_queues_are_no_finding() -> Result<()> {
     let lab = Lab::start(&Plan::new("redis-7.0", "valkey-8.1"))?;
