@@ -374,8 +374,8 @@ impl StepContext<'_> {
         }
         let Some(master) = self.serving_master().await else { return Ok(()) };
         let is_included = self.node.sightings.lock().is_included_in(&master);
-        let is_settled =
-            divergence::are_writes_settled(&self.transaction, &self.node.name, &own.replication_id);
+        let (history, offset) = (&own.replication_id, own.position().rank());
+        let is_settled = divergence::are_writes_settled(&self.transaction, &self.node.name, history, offset);
         if !(is_included || is_settled) {
             return Ok(());
         }

@@ -118,11 +118,12 @@ pub fn has_unkept_writes(view: &View) -> bool {
     }
 }
 
-/// Returns whether a node's diverged writes in `history` are kept in files, or have been given up.
+/// Returns whether a node's diverged writes up to `offset` in `history` are kept in files, or have been given up.
 #[must_use]
-pub fn are_writes_settled(transaction: &Transaction, node: &PeerName, history: &str) -> bool {
+pub fn are_writes_settled(transaction: &Transaction, node: &PeerName, history: &str, offset: u64) -> bool {
     let copy = transaction.repairs().and_then(|repairs| repairs.diverged.get(node));
-    let copy = copy.filter(|copy| copy.position.0 == history);
+    // A failed sync may reset the offset.
+    let copy = copy.filter(|copy| copy.position.0 == history && copy.position.1 >= offset);
     copy.is_some_and(|copy| copy.is_kept() || transaction.gives_up_unkept_data(node))
 }
 

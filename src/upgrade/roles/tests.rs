@@ -12,7 +12,7 @@ use super::{
     },
     Action::{Appoint, Follow, Promote},
     Situation::*,
-    divergence::{DivergedCopy, Keeping, diverged, has_unkept_writes, unkept},
+    divergence::{DivergedCopy, Keeping, are_writes_settled, diverged, has_unkept_writes, unkept},
     outage::Outage,
     tenure::{HISTORIES_MAX, ServedHistory, StrayHistory},
     *,
@@ -641,6 +641,8 @@ fn a_second_master_stays_parked_until_its_writes_are_kept_or_given_up() {
     assert!(has_unkept_writes(&sidecar.view(SERVERS)), "that waiver may be about another server");
     sidecar.transaction.repairs_mut().unwrap().unkept.insert(n(3), "full".to_owned());
     assert!(!has_unkept_writes(&sidecar.view(SERVERS)), "a revival has asked for it");
+    let settled = [0, 5, 6].map(|offset| are_writes_settled(&sidecar.transaction, &n(3), "x", offset));
+    assert_eq!(settled, [true, true, false], "later writes were not given up");
 }
 
 #[test]
