@@ -24,17 +24,23 @@ impl Roles {
         }
         Ok(())
     }
-
-    /// Has this node's data kept if its server is a parked second master.
-    pub(super) async fn ask_to_keep_own_writes(&self, view: &View) -> Result {
-        match view.transaction.topology.master().filter(|_| divergence::has_unkept_writes(view)) {
-            Some(master) => self.ask_to_keep(view, std::slice::from_ref(&view.node), master).await,
-            None => Ok(()),
-        }
-    }
 }
 
 impl RoleLoop<'_> {
+    /// Has this node's data kept if its server is a parked second master.
+    pub(super) async fn ask_to_keep_own_writes(&self, polled: &View) -> Result {
+        let is_due = |view: &View| {
+            divergence::has_unkept_writes(view) && divergence::recorded_copy(view, &view.node).is_none()
+        };
+        let Some(master) = polled.transaction.topology.master().filter(|_| is_due(polled)) else {
+            return Ok(());
+        };
+        // A second master without writes is parked only for a moment, in which the poll may have fallen.
+        let view = self.roles.observe(self.driver, Some(master)).await?;
+        require(is_due(&view))?;
+        self.roles.ask_to_keep(&view, std::slice::from_ref(&view.node), master).await
+    }
+
     /// Returns whether `action` has to wait until some server's data is kept.
     pub(super) async fn awaits_kept_copies(&self, view: &View, action: &Action) -> Result<bool> {
         match action {

@@ -59,7 +59,7 @@ impl RoleLoop<'_> {
         let ended = has_leader.then(|| self.outage.observe(&view, self.node.clock.uptime())).flatten();
         self.report(&view, &situation, action.as_ref());
         OptionFuture::from(ended.map(|pause| self.mesh.record_pause(pause))).await;
-        self.roles.ask_to_keep_own_writes(&view).await?;
+        self.ask_to_keep_own_writes(&view).await?;
         let Some(action) = action else { return Ok(()) };
         if self.awaits_kept_copies(&view, &action).await? {
             return Ok(());
