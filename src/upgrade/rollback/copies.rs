@@ -68,20 +68,20 @@ pub(super) fn select(revival: &Revival, shard: &[PeerName], kept_files: &KeptFil
 
 /// Rules out the copy of a master that has restarted without a log, if a running replica with another history has more than twice
 /// its keys. That copy is the latest, but the replica has been refused a sync from it because it would lose most of the data.
-pub(super) fn without_depleted_master(revival: &Revival) -> Revival {
-    let mut revival = revival.clone();
-    let Some(own) = revival.copies.get(&revival.master) else { return revival };
-    let dwarfs_it = |other: &DataCopy| {
-        let has_most_keys = own.keys.zip(other.keys).is_some_and(|(own, other)| own < other / 2);
-        has_most_keys && other.source == CopySource::Memory && !shares_history(own, other)
-    };
-    if !own.is_serving()
-        && revival.copies.values().any(dwarfs_it)
-        && let Some(own) = revival.copies.get_mut(&revival.master)
-    {
-        own.obstacle.get_or_insert_with(|| "it has lost most of the keys in a restart".to_owned());
-    }
-    revival
+/// Returns `None` if that isn't the case.
+pub(super) fn without_depleted_master(revival: &Revival) -> Option<Revival> {
+    let own =
+        revival.copies.get(&revival.master).filter(|own| !own.is_serving() && own.obstacle.is_none())?;
+    let own_keys = own.keys?;
+    let (node, keys) = revival.copies.iter().find_map(|(node, other)| {
+        let is_rival = other.source == CopySource::Memory && !shares_history(own, other);
+        Some((node, other.keys.filter(|keys| is_rival && own_keys < keys / 2)?))
+    })?;
+    // The keys may also have been deleted while that replica had no link, so the operator gets the facts.
+    let obstacle = Some(format!("it has restarted, and has {own_keys} keys against {keys} on {node}"));
+    let mut judged = revival.clone();
+    judged.copies.insert(revival.master.clone(), DataCopy { obstacle, ..own.clone() });
+    Some(judged)
 }
 
 fn shares_history(copy: &DataCopy, other: &DataCopy) -> bool {

@@ -188,7 +188,14 @@ fn a_restarted_master_s_later_snapshot_is_not_chosen_if_it_has_lost_most_keys() 
         let later =
             DataCopy { written_at_ms: at_ms, complete_until_ms: at_ms, position: None, ..snapshot(1) };
         let revival = revival(&[DataCopy { keys: Some(keys), ..later }, replica.clone(), replica.clone()]);
-        let chosen = select(&without_depleted_master(&revival), &shard(), &KeptFiles::new()).chosen.unwrap();
+        let revival = without_depleted_master(&revival).unwrap_or(revival);
+        let chosen = select(&revival, &shard(), &KeptFiles::new()).chosen.unwrap();
+        let doubt = describe_doubt(&revival, &shard(), Some(&chosen), &KeptFiles::new());
+        assert_eq!(
+            doubt.contains("(it has restarted, and has 49 keys against 100 on n2)"),
+            keys == 49,
+            "{doubt}"
+        );
         (chosen.node == revival.master, chosen.assurance)
     };
     assert_eq!(choice_with(49), (false, Assurance::Accepted));

@@ -205,7 +205,8 @@ impl Transaction {
             return Progress::Continues;
         };
         let has_restarted = restarted_masters.contains(&revival.master);
-        let revival = &if has_restarted { copies::without_depleted_master(revival) } else { revival.clone() };
+        let judged = has_restarted.then(|| copies::without_depleted_master(revival)).flatten();
+        let revival = judged.as_ref().unwrap_or(revival);
         let Selection { chosen, mut doubts } = copies::select(revival, &shard, kept_files);
         let is_permitted =
             |chosen: &&ChosenCopy| chosen.assurance != Assurance::Accepted || *accepts_older_copy;
