@@ -167,6 +167,26 @@ fn a_second_master_that_can_t_save_keeps_its_writes_through_a_rollback_and_a_res
 }
 
 #[test]
+fn finalize_waits_until_a_second_master_s_writes_are_kept() -> Result<()> {
+    let lab = upgraded()?;
+    let master = lab.await_in_sync()?;
+    let second = lab.sites().find(|site| site.port != master.port).context("no replica")?;
+    let obstacle = obstruct_saves(second.connect()?)?;
+    make_second_master(second.connect()?, master.connect()?)?;
+    await_condition("the status shows the cause", || {
+        Ok(lab.command(&["status"])?.contains("[unkept-writes]"))
+    })?;
+
+    lab.command(&["finalize"])?;
+    await_condition("finalize waits", || {
+        Ok(lab.command(&["status"])?.contains("waiting: the server was a second master"))
+    })?;
+    std::fs::remove_dir(obstacle)?;
+    lab.await_phase("done")?;
+    assert_kept(|| second.connect(), || lab.command(&["report"]))
+}
+
+#[test]
 fn once_its_writes_are_waived_a_second_master_that_can_neither_save_nor_sync_is_rolled_back() -> Result<()> {
     let mut site = inited::Site::new(Path::new(env!("CARGO_BIN_EXE_segue")), &["redis-7.0", "redis-8.0"], 3)?;
     site.replicate()?;
