@@ -30,21 +30,26 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
     } else {
         format!("all nodes except the {}", standby::label(standbys))
     };
+    let subject = match (status.nodes.len(), silent_nodes(status).is_empty()) {
+        (1, true) => "the server runs".to_owned(),
+        (1, false) => "the server was upgraded to".to_owned(),
+        (_, true) => format!("{all_nodes} run"),
+        (_, false) => format!("{all_nodes} were upgraded to"),
+    };
     let state = if let Some(running) = other_releases(status, &transaction.to) {
         format!("the nodes were upgraded, but now {running}")
     } else if let Some(assessment) = &status.rollback {
-        let subject = if status.nodes.len() == 1 { "the server runs" } else { &format!("{all_nodes} run") };
         format!("{subject} {to}, and {}", assessment::verdict(assessment))
     } else if status.nodes.len() == 1 {
-        format!("the server runs {to}, and a rollback is possible as long as {from} can hold its data")
+        format!("{subject} {to}, and a rollback is possible as long as {from} can hold its data")
     } else if transaction.rollback_only > 0 {
         format!(
-            "{all_nodes} run {to}, and clients use content that {from} can't hold: a rollback is possible, and would lose it \
+            "{subject} {to}, and clients use content that {from} can't hold: a rollback is possible, and would lose it \
              (segue losses lists it)"
         )
     } else {
         format!(
-            "{all_nodes} run {to}, and a rollback is possible if translation is on and {from} has room for the data"
+            "{subject} {to}, and a rollback is possible if translation is on and {from} has room for the data"
         )
     };
     let state = state + &missed_returns(status).map(|missed| format!(", but {missed}")).unwrap_or_default();
@@ -71,12 +76,16 @@ pub fn decision(status: &FullStatus) -> Option<(String, String)> {
 /// Describes the two ways on. The rollback comes first if a server doesn't answer, because the new release may be the cause.
 fn choice(status: &FullStatus, rollback: &str) -> String {
     let finalize = "segue upgrade finalize (no rollback is possible afterwards)";
-    let is_silent = |node: &&UpgradeNode| !node.reachable && node.role != NodeRole::Witness;
-    let silent: Vec<_> = status.nodes.iter().filter(is_silent).map(|node| &node.id).collect();
+    let silent = silent_nodes(status);
     if silent.is_empty() {
         return format!("{finalize}, or {rollback}");
     }
     format!("{rollback}, or find out why there is no answer from {} before you run {finalize}", names(silent))
+}
+
+fn silent_nodes(status: &FullStatus) -> Vec<&String> {
+    let is_silent = |node: &&UpgradeNode| !node.reachable && node.role != NodeRole::Witness;
+    status.nodes.iter().filter(is_silent).map(|node| &node.id).collect()
 }
 
 /// Describes the master roles that the plan was to return, and hasn't.

@@ -273,6 +273,7 @@ fn the_operators_choice_is_explained() {
     let mut degraded = status_of(&control);
     degraded.nodes[1].reachable = false;
     let text = render::status(&degraded);
+    assert!(text.to_lowercase().contains("all nodes were upgraded to redis-8.0, and"), "{text}");
     assert!(
         text.contains(
             "what to do: segue upgrade rollback, or find out why there is no answer from n2 before"
