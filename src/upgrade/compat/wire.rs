@@ -133,8 +133,10 @@ fn requirement(proposal: &Proposal) -> Option<(Feature, Option<&'static str>)> {
         Proposal::HandOver { .. } => Feature::HandOvers,
         Proposal::Message(_) => Feature::Messages,
         Proposal::Promoted { .. } | Proposal::Demoted { .. } => Feature::RoleCorrections,
-        Proposal::Server { .. } | Proposal::Strayed { .. } | Proposal::Diverged { .. } => Feature::Repairs,
-        Proposal::Reregister { .. } => Feature::Repairs,
+        Proposal::Server { .. }
+        | Proposal::Strayed { .. }
+        | Proposal::Diverged { .. }
+        | Proposal::Reregister { .. } => Feature::Repairs,
         Proposal::Health { .. } => Feature::Health,
         Proposal::StandbyOutdated { .. } => Feature::Relief,
         Proposal::Rejoin { .. } => Feature::ForgottenNodes,
