@@ -21,7 +21,10 @@ use super::{
 };
 use crate::{
     cli::{Exit, Failure, output::progress, print, print_prose},
-    diagnosis::assessment::{concerns, lines, verdict},
+    diagnosis::{
+        assessment::{concerns, lines, verdict},
+        outcome,
+    },
     wording::capitalized,
 };
 
@@ -81,6 +84,8 @@ pub(super) async fn run(
     }
     match &before.rollback {
         _ if args.action.json => {}
+        // An automatic rollback may have been quicker than the operator.
+        _ if is_rolled_back(&before) => print_lines(outcome::end(&before).into_iter().collect())?,
         Some(_) if overrides.force => print_lines(concerns(&before))?,
         Some(assessment) => {
             print_lines([concerns(&before), vec![capitalized(verdict(assessment)) + "."]].concat())?
@@ -97,6 +102,10 @@ pub(super) async fn run(
     };
     let args = LongActionArgs { waiting: args.waiting, action: args.action.clone() };
     action.run(&args, manner, &before, Caller { until: Until::Over, ..caller }).await
+}
+
+fn is_rolled_back(status: &FullStatus) -> bool {
+    status.transaction.as_ref().is_some_and(|last| PhaseKind::of(&last.phase) == PhaseKind::RolledBack)
 }
 
 pub(super) async fn abort(args: &ActionArgs, caller: &Caller) -> Result<(), Failure> {

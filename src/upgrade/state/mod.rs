@@ -279,7 +279,7 @@ impl StateMachine for State {
                     let topology = running.topology.with(changes, at);
                     self.apply_event(Event::Seen(topology), at)
                 }
-                None => self.no_transaction(),
+                None => no_transaction(),
             },
         }
     }
@@ -306,6 +306,10 @@ impl Default for State {
 
 const fn first_format() -> u32 {
     FormatRules::OLDEST.level()
+}
+
+fn no_transaction() -> EntryResponse {
+    EntryResponse::Rejected("no upgrade runs; begin one with `segue upgrade start --to RELEASE`".to_owned())
 }
 
 /// Refuses a command that would let the upgrade go on while a finding holds it.
@@ -713,16 +717,6 @@ impl State {
         EntryResponse::Done
     }
 
-    fn no_transaction(&self) -> EntryResponse {
-        let advice = match self.transaction.as_ref().map(|last| &last.phase) {
-            Some(Phase::RolledBack { .. }) => {
-                "the last one has been rolled back, and `segue upgrade status` shows the result"
-            }
-            _ => "begin one with `segue upgrade start --to RELEASE`",
-        };
-        EntryResponse::Rejected(format!("no upgrade runs; {advice}"))
-    }
-
     /// Applies `change` to the running transaction, and journals the resulting notices, phase change and pause.
     pub(super) fn change(
         &mut self,
@@ -731,7 +725,7 @@ impl State {
     ) -> EntryResponse {
         let Some(transaction) = self.transaction.as_mut().filter(|transaction| !transaction.phase.is_over())
         else {
-            return self.no_transaction();
+            return no_transaction();
         };
         let phase = transaction.phase.label();
         let paused = transaction.paused.clone();

@@ -176,14 +176,6 @@ fn only_pending_actions_can_be_claimed() {
 }
 
 #[test]
-fn a_command_after_a_rollback_is_pointed_to_its_result() {
-    let mut state = started();
-    state.transaction.as_mut().unwrap().phase =
-        crate::transaction::Phase::RolledBack { reason: "a crash".to_owned() };
-    assert_rejected(command(&mut state, Command::Resume), "the last one has been rolled back");
-}
-
-#[test]
 fn a_transaction_can_be_aborted_until_a_node_is_touched() {
     let mut state = started();
     assert_eq!(command(&mut state, Command::Abort), EntryResponse::Done);
