@@ -143,6 +143,7 @@ pub fn tasks(agent: &Arc<Agent>) -> Vec<(&'static str, BoxFuture<'static, ()>)> 
         "outside replicas" => agent.outside_replicas.run(),
         "evidence" => agent.evidence.run(),
         "health" => agent.evidence.health.run(),
+        "role watch" => evidence::role_watch::run(&agent.node, &agent.mesh),
         "failures" => agent.steps.failures.run(),
         "standby" => standby::run(&agent.node, &agent.mesh),
         "steps" => agent.steps.run(),

@@ -115,8 +115,7 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
     }
     reasons.extend(repairs.unwatched.iter().map(|node| {
         let doubt = format!(
-            "{node} restarted or changed roles while its sidecar was down or cut off, so if somebody promoted it in that time, \
-             the master lacks the writes that it accepted"
+            "{node} restarted while its sidecar was down, and may have lost writes if it was a master at that time"
         );
         (DataLoss::Unknown, doubt)
     }));

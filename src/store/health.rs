@@ -18,8 +18,11 @@ pub trait HealthControl: Send + Sync {
     /// Returns the process that has last answered a query for the local server's status.
     fn last_process(&self) -> Option<ServerProcess>;
 
-    /// Queries what shows of the local server's earlier roles.
+    /// Queries what shows of the local server's earlier roles. Fails while it is loading its data.
     async fn role_trace(&self) -> Result<RoleTrace, DriverError>;
+
+    /// Returns a number that changes whenever this driver assigns a role to any server.
+    fn own_role_orders(&self) -> u64;
 
     /// Finds out how a process of the local server has ended, which had these `settings`.
     fn end_of(&self, process: &ServerProcess, settings: &Settings) -> ProcessEnd;
@@ -38,6 +41,9 @@ pub struct ServerProcess {
 pub struct RoleTrace {
     /// The run ID of the process.
     pub run: String,
+    pub is_master: bool,
     /// Number of commands that have assigned it a role.
     pub orders: u64,
+    /// Rises ever more slowly with the age of that count, and falls only if the count is reset.
+    pub count_age: u32,
 }

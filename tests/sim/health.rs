@@ -9,7 +9,7 @@ use segue_store::{
     upkeep::Settings,
 };
 
-use crate::world::Handle;
+use crate::{server::Role, world::Handle};
 
 #[async_trait]
 impl HealthControl for Handle {
@@ -30,8 +30,16 @@ impl HealthControl for Handle {
     async fn role_trace(&self) -> Result<RoleTrace, DriverError> {
         let world = self.lock();
         let server = &world.servers[self.node];
-        let trace = RoleTrace { run: server.run.to_string(), orders: server.role_orders };
-        server.is_running.then_some(trace).ok_or_else(|| DriverError::NotYet("the server is down".to_owned()))
+        if !server.is_running || world.now < server.ready_at {
+            return Err(DriverError::NotYet("the server has not loaded its data".to_owned()));
+        }
+        let is_master = server.role == Role::Master;
+        Ok(RoleTrace { run: server.run.to_string(), is_master, orders: server.role_orders, count_age: 0 })
+    }
+
+    /// Includes the commands of everybody else.
+    fn own_role_orders(&self) -> u64 {
+        self.lock().servers[self.node].role_orders
     }
 
     /// In half of the runs, the sidecars can read their servers' logs.

@@ -1,4 +1,4 @@
-//! Finds out what has happened to this node's server while its sidecar was down, frozen or without a majority.
+//! Infers from successive readings of a server whether it may have accepted writes that its sidecar had no chance to protect.
 //!
 //! Only a server's own sidecar notices a second master, and a restart or a sync leaves no trace of one's writes.
 
@@ -7,8 +7,8 @@ use std::time::Duration;
 use segue_store::health::RoleTrace;
 use serde::{Deserialize, Serialize};
 
-/// The longest time between two readings in which the server counts as watched.
-const GAP_MAX: Duration = Duration::from_secs(10);
+/// The longest time between two readings in which the server counts as watched. Two queries that time out take less.
+pub const GAP_MAX: Duration = Duration::from_secs(4);
 /// Number of commands that it takes to promote a replica and to demote it again.
 const ROUND_TRIP_ORDERS: u64 = 2;
 
@@ -16,6 +16,8 @@ const ROUND_TRIP_ORDERS: u64 = 2;
 #[serde(default)]
 pub struct BlindSpots {
     last: Option<RoleTrace>,
+    /// Whether the last reading was of a second master.
+    was_stray: bool,
     own_restart: OwnRestart,
     /// What has yet to be reported.
     pub missed: Missed,
@@ -34,8 +36,18 @@ enum OwnRestart {
 #[serde(default)]
 pub struct Missed {
     pub restart: bool,
-    /// Whether the server may have had another role in between.
-    pub role_changes: bool,
+    /// Whether the server may have been a master in between, and isn't one because of Segue.
+    pub promotion: bool,
+}
+
+/// The time since the previous reading.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Period {
+    /// The sidecar was down or frozen.
+    Gap,
+    /// No sidecar has assigned any role.
+    Calm,
+    Busy,
 }
 
 /// Tells whether the readings of one sidecar process have been continuous. The times are the host's uptime.
@@ -67,57 +79,84 @@ impl BlindSpots {
         self.own_restart = OwnRestart::None;
     }
 
-    pub fn observe(&mut self, trace: RoleTrace, follows_gap: bool) {
+    /// Takes in a reading. `may_be_master` is whether the agreed state would account for that role.
+    pub fn observe(&mut self, trace: &RoleTrace, period: Period, may_be_master: bool) {
+        let was_stray = std::mem::replace(&mut self.was_stray, trace.is_master && !may_be_master);
         let Some(last) = self.last.replace(trace.clone()) else { return };
         let has_restarted = last.run != trace.run;
         let is_own_restart = has_restarted && self.own_restart == OwnRestart::Expected;
         if is_own_restart {
             self.own_restart = OwnRestart::Seen;
         }
-        if follows_gap {
-            // The count begins anew with a restart, and with a reset of the statistics.
-            let added = trace.orders.checked_sub(last.orders).filter(|_| !has_restarted);
-            self.missed.restart |= has_restarted && !is_own_restart;
-            self.missed.role_changes |= added.unwrap_or(trace.orders) >= ROUND_TRIP_ORDERS;
+        let is_reset = !has_restarted && (trace.count_age < last.count_age || trace.orders < last.orders);
+        let orders = if has_restarted || is_reset { trace.orders } else { trace.orders - last.orders };
+        let has_ended_stray = was_stray && (has_restarted || !trace.is_master);
+        let has_signs_of_promotion = has_ended_stray || orders >= ROUND_TRIP_ORDERS;
+        match period {
+            Period::Gap => {
+                self.missed.restart |= has_restarted && !is_own_restart;
+                self.missed.promotion |= has_signs_of_promotion || is_reset;
+            }
+            Period::Calm => self.missed.promotion |= has_signs_of_promotion,
+            Period::Busy => {}
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{Period::*, *};
 
-    fn trace(run: &str, orders: u64) -> RoleTrace {
-        RoleTrace { run: run.to_owned(), orders }
+    const NOTHING: Missed = Missed { restart: false, promotion: false };
+    const RESTART: Missed = Missed { restart: true, promotion: false };
+    const PROMOTION: Missed = Missed { restart: false, promotion: true };
+
+    fn replica(run: &str, orders: u64) -> RoleTrace {
+        RoleTrace { run: run.to_owned(), is_master: false, orders, count_age: 3 }
+    }
+
+    fn missed(traces: [&RoleTrace; 2], period: Period) -> Missed {
+        let mut spots = BlindSpots::default();
+        traces.into_iter().for_each(|trace| spots.observe(trace, period, false));
+        spots.missed
     }
 
     #[test]
-    fn a_restart_or_two_role_changes_are_missed_only_in_a_gap() {
-        let missed = |next: RoleTrace, follows_gap| {
-            let mut spots = BlindSpots::default();
-            spots.observe(trace("a", 5), true);
-            spots.observe(next, follows_gap);
-            (spots.missed.restart, spots.missed.role_changes)
-        };
-        assert_eq!(missed(trace("a", 6), true), (false, false));
-        assert_eq!(missed(trace("a", 7), true), (false, true));
-        assert_eq!(missed(trace("a", 0), true), (false, false));
-        assert_eq!(missed(trace("a", 2), true), (false, true));
-        assert_eq!(missed(trace("b", 0), true), (true, false));
-        assert_eq!(missed(trace("b", 5), true), (true, true));
-        assert_eq!(missed(trace("b", 5), false), (false, false));
+    fn two_commands_may_have_been_a_promotion_unless_sidecars_were_assigning_roles() {
+        for (period, expected) in [(Gap, PROMOTION), (Calm, PROMOTION), (Busy, NOTHING)] {
+            assert_eq!(missed([&replica("a", 5), &replica("a", 6)], period), NOTHING);
+            assert_eq!(missed([&replica("a", 5), &replica("a", 7)], period), expected);
+        }
+    }
+
+    #[test]
+    fn a_second_master_is_missed_if_somebody_else_demotes_or_restarts_it() {
+        let second = RoleTrace { is_master: true, ..replica("a", 1) };
+        assert_eq!(missed([&second, &second], Calm), NOTHING);
+        for next in [replica("a", 2), replica("b", 0)] {
+            assert_eq!(missed([&second, &next], Calm), PROMOTION);
+            assert_eq!(missed([&second, &next], Busy), NOTHING);
+        }
+    }
+
+    #[test]
+    fn a_restart_or_a_reset_of_the_count_hides_something_only_in_a_gap() {
+        let reset = RoleTrace { count_age: 0, ..replica("a", 0) };
+        for (next, expected) in [(replica("b", 0), RESTART), (reset, PROMOTION)] {
+            assert_eq!(missed([&replica("a", 0), &next], Gap), expected);
+            assert_eq!(missed([&replica("a", 0), &next], Calm), NOTHING);
+        }
     }
 
     #[test]
     fn the_steps_account_for_one_restart() {
         let mut spots = BlindSpots::default();
-        spots.observe(trace("a", 0), true);
-        spots.expect_restart();
-        spots.observe(trace("b", 0), true);
-        assert_eq!(spots.missed, Missed::default());
-        spots.expect_restart();
-        spots.observe(trace("c", 0), true);
-        assert!(spots.missed.restart);
+        spots.observe(&replica("a", 0), Gap, false);
+        for (run, expected) in [("b", NOTHING), ("c", RESTART)] {
+            spots.expect_restart();
+            spots.observe(&replica(run, 0), Gap, false);
+            assert_eq!(spots.missed, expected);
+        }
     }
 
     #[test]

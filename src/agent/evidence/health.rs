@@ -1,4 +1,4 @@
-//! Watches this node's upgraded server for crashes and failing commands, and reports what its sidecar has missed.
+//! Watches this node's upgraded server for crashes and failing commands. It uses the readings that other tasks take anyway.
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
@@ -12,20 +12,14 @@ use segue_store::{failure::Presence, health::ServerProcess, upkeep::Upkeep};
 use segue_upgrade::{
     health::{HealthReport, commands::CommandWatch, runs_on_trial, supersedes},
     roles::TIMERS,
-    rollback::{outages::ServerReport, queries::RepairQueries, repairs::ServerOutage},
+    rollback::{queries::RepairQueries, repairs::ServerOutage},
     state::{EntryResponse, proposal::Proposal},
     steps::Generation,
     transaction::Transaction,
 };
 use serde::{Deserialize, Serialize};
 
-use super::blind_spots::{BlindSpots, Continuity, Missed};
-use crate::{
-    failures,
-    mesh::Mesh,
-    node::{Node, change::restarts_server},
-    steps::old_store::OldStore,
-};
+use crate::{mesh::Mesh, node::Node, steps::old_store::OldStore};
 
 const FILE: &str = "upgrade-health.json";
 /// Each comparison is a log entry, so the next one is due once the observed time has grown by a tenth, or by this much.
@@ -47,7 +41,6 @@ struct HealthRecord {
     process: Option<WatchedProcess>,
     /// The run ID of the last process whose end has been reported.
     ended_run: Option<String>,
-    blind_spots: BlindSpots,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,7 +92,6 @@ impl HealthWatch {
     pub async fn run(&self) {
         let Some(upkeep) = self.node.upkeep() else { return };
         let mut states = self.mesh.states();
-        let mut continuity = Continuity::default();
         while self.mesh.next_round(&mut states).await {
             let state = self.mesh.state();
             let running = state.running().filter(|_| self.mesh.is_current());
@@ -108,8 +100,6 @@ impl HealthWatch {
             else {
                 continue;
             };
-            self.watch_roles(upkeep, transaction, &mut continuity).await;
-            self.report_missed(upkeep, transaction).await;
             if !runs_on_trial(transaction, &self.node.name) {
                 if self.change(transaction, |record| record.process.take()).is_some() {
                     self.save();
@@ -119,56 +109,6 @@ impl HealthWatch {
             let round = Round { watch: self, upkeep, transaction, agreed };
             round.watch_process().await;
             round.watch_commands().await;
-        }
-    }
-
-    /// Compares the server with how it was before any time in which this sidecar couldn't have dealt with a second master.
-    async fn watch_roles(&self, upkeep: &dyn Upkeep, transaction: &Transaction, continuity: &mut Continuity) {
-        let Self { node, mesh, .. } = self;
-        if mesh.status().leader.is_none() {
-            return;
-        }
-        let asked_at = node.clock.uptime();
-        let trace = node.clock.timeout(TIMERS.probe, upkeep.role_trace()).await.and_then(Result::ok);
-        let follows_gap = continuity.follows_gap(trace.is_some(), asked_at, node.clock.uptime());
-        let is_restarting = restarts_server(transaction, &node.name);
-        self.change_blind_spots(transaction, |spots| {
-            if is_restarting {
-                spots.expect_restart();
-            }
-            let Some(trace) = trace else { return };
-            spots.observe(trace, follows_gap);
-            if !is_restarting {
-                spots.end_restart();
-            }
-        });
-    }
-
-    async fn report_missed(&self, upkeep: &dyn Upkeep, transaction: &Transaction) {
-        let Self { node, mesh, .. } = self;
-        let missed = self.change(transaction, |record| record.blind_spots.missed);
-        let is_master = transaction.topology.is_master(&node.name);
-        let has_log = upkeep.last_known().is_some_and(|known| known.has_current_log);
-        // A sharded cluster lets no second master accept writes.
-        let may_have_strayed =
-            (missed.role_changes || missed.restart && !is_master) && !transaction.topology.has_shards();
-        let restarted = (missed.restart && is_master && !has_log).then_some(ServerReport::Restarted);
-        for report in restarted.into_iter().chain(may_have_strayed.then_some(ServerReport::Unwatched)) {
-            if !failures::report_server(node, mesh, transaction, report).await {
-                return;
-            }
-        }
-        self.change_blind_spots(transaction, |spots| spots.missed = Missed::default());
-    }
-
-    fn change_blind_spots(&self, transaction: &Transaction, change: impl FnOnce(&mut BlindSpots)) {
-        let has_changed = self.change(transaction, |record| {
-            let before = record.blind_spots.clone();
-            change(&mut record.blind_spots);
-            record.blind_spots != before
-        });
-        if has_changed {
-            self.save();
         }
     }
 

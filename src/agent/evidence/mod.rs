@@ -4,6 +4,7 @@ mod assessor;
 mod blind_spots;
 mod health;
 pub mod rehearsal;
+pub(crate) mod role_watch;
 
 use std::{pin::pin, sync::Arc, time::Duration};
 

@@ -27,8 +27,10 @@ pub enum ServerReport {
     Loaded { revival: u64, run: String },
     /// The master has come back from a crash without a log of its writes.
     Restarted,
-    /// The server has restarted as a replica, or has changed roles, while its sidecar couldn't watch it.
-    Unwatched,
+    /// The server has restarted while its sidecar was down or frozen.
+    RestartedUnwatched,
+    /// The server may have been a second master, and no sidecar has demoted it.
+    Strayed,
     /// The files that may have newer writes are kept in this directory. `None` if there is none.
     KeptFiles(Option<String>),
     /// Data that may have newer writes can't be kept, for this reason.
@@ -67,7 +69,8 @@ impl Transaction {
             ServerReport::Served(served) => self.note_served_history(&node, served),
             ServerReport::Outgrown(why) => self.give_up_recovery(&node, &why),
             ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
-            ServerReport::Unwatched => drop(repairs.unwatched.insert(node)),
+            ServerReport::RestartedUnwatched => drop(repairs.unwatched.insert(node)),
+            ServerReport::Strayed => drop(repairs.second_masters.insert(node)),
             ServerReport::CannotKeep(why) => {
                 repairs.unkept.insert(node.clone(), why.clone());
                 self.notice(&node, format!("its data may have newer writes, and can't be kept: {why}"));

@@ -40,10 +40,10 @@ pub struct Repairs {
     /// The masters that have crashed without an append-only file, and that something else has started again.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub restarted_masters: BTreeSet<PeerName>,
-    /// The servers that were demoted as second masters, and may have accepted writes.
+    /// The servers that may have accepted writes as second masters.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub second_masters: BTreeSet<PeerName>,
-    /// The servers that may have been second masters while their sidecars were down or cut off.
+    /// The servers that have restarted while their sidecars were down or frozen.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unwatched: BTreeSet<PeerName>,
     /// The nodes whose files may have writes that their master lacks, and have yet to be kept.

@@ -229,7 +229,9 @@ fn rollback_after_blind_spot(meanwhile: impl Fn(&Site, &Site) -> Result<()>) -> 
 
 #[test]
 fn a_second_master_that_its_sidecar_has_missed_casts_doubt_on_the_rollback() -> Result<()> {
-    for restarts in [false, true] {
+    for (restarts, doubt) in
+        [(false, "accepted as a second master"), (true, "restarted while its sidecar was down")]
+    {
         let result = rollback_after_blind_spot(|second, master| {
             make_second_master(second.connect()?, master.connect()?)?;
             if restarts {
@@ -240,8 +242,37 @@ fn a_second_master_that_its_sidecar_has_missed_casts_doubt_on_the_rollback() -> 
             let source = master.dial_address();
             Ok(command!("REPLICAOF", source.ip().to_string(), source.port()).exec(&mut second.connect()?)?)
         })?;
-        ensure!(result.contains("restarted or changed roles while its sidecar was down"), "{result}");
+        ensure!(result.contains(doubt), "{result}");
     }
+    Ok(())
+}
+
+#[test]
+fn a_rollback_that_waits_only_for_a_sidecar_learns_what_that_has_missed() -> Result<()> {
+    let lab = Cluster::start(Plan::new("redis-7.0", "redis-8.0"))?;
+    lab.command(&["start", "--to", lab.plan.to, "--canary", "1", "--canary-soak", "30m"])?;
+    lab.await_phase("soaking")?;
+    let master = lab.await_in_sync()?;
+    let is_untouched = |site: &Site| {
+        let version = site.info("server").map(|info| info.get("redis_version").map(str::to_owned));
+        site.port != master.port
+            && version.is_ok_and(|version| version.is_some_and(|it| it.starts_with("7.")))
+    };
+    let node = lab.nodes.iter().find(|node| node.site().is_ok_and(|site| is_untouched(site)));
+    let node = node.context("no untouched replica")?;
+    node.sidecar.kill9()?;
+    let (second, source) = (node.site()?, master.dial_address());
+    make_second_master(second.connect()?, master.connect()?)?;
+    command!("REPLICAOF", source.ip().to_string(), source.port()).exec(&mut second.connect()?)?;
+    command!("CONFIG", "RESETSTAT").exec(&mut second.connect()?)?;
+    await_condition("the sidecar is missed", || Ok(lab.command(&["explain"])?.contains("does not answer")))?;
+    lab.command(&["rollback", "--force"])?;
+    await_condition("the rollback waits", || Ok(lab.command(&["status"])?.contains("[gate-node]")))?;
+
+    node.restart_sidecar()?;
+    lab.await_phase("rolled-back")?;
+    let report = lab.command(&["report"])?;
+    ensure!(report.contains("accepted as a second master"), "{report}");
     Ok(())
 }
 

@@ -104,6 +104,11 @@ impl ForeignOrders {
         self.own.fetch_add(1, Relaxed);
     }
 
+    /// Returns a number that changes with each of this sidecar's commands and switchovers.
+    pub fn own_activity(&self) -> u64 {
+        self.own.load(Relaxed).wrapping_add(self.switchovers.load(Relaxed))
+    }
+
     pub fn begin_switchover(&self) -> SwitchoverOrders<'_> {
         self.switchovers.fetch_add(1, Relaxed);
         SwitchoverOrders(&self.switchovers)

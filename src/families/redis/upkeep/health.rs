@@ -89,7 +89,20 @@ impl HealthControl for RedisDriver {
     async fn role_trace(&self) -> Result<RoleTrace, DriverError> {
         let options = self.options_of(None).await?;
         let info = pool::info(&options, "all").await.map_err(not_yet(&options))?;
-        Ok(RoleTrace { run: info.get("run_id").unwrap_or_default().to_owned(), orders: role_orders(&info) })
+        if info.is_set("loading") {
+            return Err(not_yet(&options)("the server is loading its data"));
+        }
+        let queries = info.get("cmdstat_info").map_or(0, |fields| field(fields, "calls"));
+        Ok(RoleTrace {
+            run: info.get("run_id").unwrap_or_default().to_owned(),
+            is_master: info.is_master(),
+            orders: role_orders(&info),
+            count_age: queries.checked_ilog2().unwrap_or_default(),
+        })
+    }
+
+    fn own_role_orders(&self) -> u64 {
+        self.foreign_orders.own_activity()
     }
 
     fn end_of(&self, process: &ServerProcess, settings: &Settings) -> ProcessEnd {
