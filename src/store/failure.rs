@@ -69,6 +69,10 @@ pub struct LastKnown {
     pub has_current_log: bool,
     /// The size of that log.
     pub log_bytes: u64,
+    /// The highest offset that a replica of this master can be expected to reach while that log doesn't grow.
+    pub log_reach: Option<u64>,
+    /// Whether the server's previous process had no current log when it was last seen.
+    pub follows_unlogged_run: bool,
     /// Number of changes since its last snapshot.
     pub unsaved_changes: u64,
     /// Whether its saves or its replicas' full syncs keep failing.

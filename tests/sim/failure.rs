@@ -54,6 +54,8 @@ impl World {
             used_bytes: 0,
             has_current_log: self.setup.is_durable,
             log_bytes: 0,
+            log_reach: None,
+            follows_unlogged_run: false,
             unsaved_changes: server.data.offset.saturating_sub(server.saved.0.offset),
             fails_to_save: !self.can_save(at),
             fails_to_rewrite: false,

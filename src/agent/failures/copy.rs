@@ -117,7 +117,8 @@ impl Round<'_> {
         let known = self.upkeep.last_known().unwrap_or_default();
         let sightings = self.node.sightings.lock().clone();
         let in_sync_at_ms = sightings.in_sync_at().map(|at| self.agreed_ms(at));
-        let seen_at_ms = sightings.last.map(|(_, at)| self.agreed_ms(at));
+        let (history, seen_at_ms) =
+            sightings.last.map(|(own, at)| (own.replication_id, self.agreed_ms(at))).unzip();
         let base = DataCopy { restarts: true, obstacle: self.obstacle(), ..DataCopy::default() };
         match files::examine(self.node, self.upkeep, self.transaction, self.old_store()).await {
             Ok(StoredData::Nothing) => {
@@ -127,12 +128,21 @@ impl Round<'_> {
             Ok(StoredData::Log { bytes, .. }) if bytes < known.log_bytes => {
                 DataCopy { source: CopySource::Log, ..base }
             }
-            Ok(StoredData::Log { age, .. }) => {
+            Ok(StoredData::Log { age, bytes }) => {
                 let written_at_ms = Some(self.ms_before(age));
                 let complete_until_ms =
                     if known.has_current_log { in_sync_at_ms } else { in_sync_at_ms.min(written_at_ms) };
                 let is_current = known.has_current_log;
-                DataCopy { source: CopySource::Log, written_at_ms, complete_until_ms, is_current, ..base }
+                let reach = known.log_reach.map(|reach| reach.saturating_add(bytes - known.log_bytes));
+                let log_reach = history.zip(reach);
+                DataCopy {
+                    source: CopySource::Log,
+                    written_at_ms,
+                    complete_until_ms,
+                    is_current,
+                    log_reach,
+                    ..base
+                }
             }
             Ok(StoredData::Snapshot { age, position }) => {
                 let saved_at_ms = self.ms_before(age);

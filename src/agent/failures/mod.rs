@@ -132,7 +132,10 @@ impl Round<'_> {
     /// Reports a restart of the master that may have lost writes, unless it is the one that was `judged` last.
     async fn report_restart(&self, judged: &mut Option<Duration>) {
         let restart = self.node.sightings.lock().last_restart();
-        let has_log = self.upkeep.last_known().is_some_and(|known| known.has_current_log);
+        let has_log = self
+            .upkeep
+            .last_known()
+            .is_some_and(|known| known.has_current_log && !known.follows_unlogged_run);
         let is_known =
             self.transaction.repairs().is_some_and(|all| all.restarted_masters.contains(&self.node.name));
         if restart <= *judged || has_log || is_known || self.report(ServerReport::Restarted).await {

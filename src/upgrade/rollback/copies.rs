@@ -149,7 +149,14 @@ fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
         has_appended || other.led_at_ms > own.led_at_ms
     };
     let mut others = revival.copies.iter().filter(|(node, _)| **node != revival.master);
-    (!others.any(|(_, other)| may_have_led(other))).then_some(own)
+    (!others.any(|(_, other)| may_have_led(other) || is_beyond_log(other, own))).then_some(own)
+}
+
+/// Returns whether `copy` has got more from its master than that has logged. The log may have been turned off since the last poll,
+/// or its writes may have been postponed.
+fn is_beyond_log(copy: &DataCopy, log: &DataCopy) -> bool {
+    let ends = copy.position.as_ref().zip(log.log_reach.as_ref());
+    ends.is_some_and(|((history, offset), (log_history, reach))| history == log_history && offset > reach)
 }
 
 /// Returns a server that may have replaced the failed master before it began to hang. It would accept writes again if it woke up.

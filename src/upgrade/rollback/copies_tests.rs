@@ -211,6 +211,15 @@ fn a_running_replica_is_preferred_to_a_log_that_may_have_lost_its_end() {
 }
 
 #[test]
+fn a_master_s_log_is_not_complete_if_a_replica_has_got_more_than_its_size_accounts_for() {
+    let at_ms = Some(FAILED_AT_S * 1000);
+    let replica = |offset| DataCopy { written_at_ms: at_ms, complete_until_ms: at_ms, ..memory(offset) };
+    let own = DataCopy { log_reach: Some(("history".to_owned(), 9)), ..log(FAILED_AT_S) };
+    assert_eq!(choice(&[own.clone(), replica(9), replica(8)]), "n1 Complete []");
+    assert_eq!(choice(&[own, replica(10), replica(8)]), r#"n2 Accepted ["n1"]"#);
+}
+
+#[test]
 fn a_failing_master_that_still_serves_is_newer_than_a_second_master() {
     let led_at_ms = Some(FAILED_AT_S * 1000);
     let serving =

@@ -126,6 +126,9 @@ pub struct DataCopy {
     pub source: CopySource,
     /// The replication ID and the offset of its last write. Append-only files have none.
     pub position: Option<(String, u64)>,
+    /// The replication ID of a master's log, and the highest offset that its size can account for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log_reach: Option<(String, u64)>,
     /// The run ID of the server, if that answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<String>,

@@ -32,6 +32,11 @@ pub const BARS: [(&str, &str); 2] = [("replica-priority", "0"), ("cluster-replic
 /// Number of full syncs in a row that bring no replica online, from which a master counts as unable to save.
 const FAILED_SYNCS_MAX: u64 = 3;
 
+/// Allows for a ping and the selection of a database, which a master sends to its replicas but doesn't log.
+const UNLOGGED_BYTES_MIN: u64 = 64;
+/// How many times more unlogged bytes than ever before a master may send between two readings.
+const UNLOGGED_GROWTH_MAX: u64 = 4;
+
 const SAVE_POLL_PERIOD: Duration = Duration::from_millis(100);
 
 /// Follows the server's `INFO`, because a server that has failed can no longer be queried.
@@ -44,6 +49,11 @@ pub struct PersistenceWatch {
     online_replicas: usize,
     /// The number of full syncs when a replica last came online.
     full_syncs_before: u64,
+    follows_unlogged_run: bool,
+    /// The offset and the number of logged bytes in the last reading of a master with a current log.
+    last_sizes: Option<(u64, u64)>,
+    /// The most by which the offset has outgrown the log between two readings, as with published messages.
+    unlogged_bytes_max: u64,
 }
 
 impl PersistenceWatch {
@@ -52,7 +62,8 @@ impl PersistenceWatch {
         let full_syncs = info.number("sync_full");
         let run_id = status.run_id.unwrap_or_default();
         if run_id != self.run_id {
-            *self = Self { run_id, full_syncs_before: full_syncs, ..Self::default() };
+            let follows_unlogged_run = self.known.is_some_and(|known| !known.has_current_log);
+            *self = Self { run_id, full_syncs_before: full_syncs, follows_unlogged_run, ..Self::default() };
         }
         let online_replicas = info.replicas().iter().filter(|replica| replica.online).count();
         if std::mem::replace(&mut self.online_replicas, online_replicas) < online_replicas {
@@ -67,11 +78,15 @@ impl PersistenceWatch {
         let has_log = appends && (is_rewritten || self.has_established_log);
         self.has_established_log = has_log && status.is_master;
         let down_for = info.get("master_link_down_since_seconds").and_then(|seconds| seconds.parse().ok());
+        let has_current_log = has_log && info.get("aof_last_write_status") == Some("ok");
+        let log_reach = self.observe_log(info, has_current_log && status.is_master);
         self.known = Some(LastKnown {
             keys: info.keys(),
             used_bytes: info.number("used_memory"),
-            has_current_log: has_log && info.get("aof_last_write_status") == Some("ok"),
+            has_current_log,
             log_bytes: info.number("aof_current_size"),
+            log_reach,
+            follows_unlogged_run: self.follows_unlogged_run,
             unsaved_changes: info.number("rdb_changes_since_last_save"),
             fails_to_save: info.has_failed_save() && !info.is_set("rdb_bgsave_in_progress")
                 || full_syncs.saturating_sub(self.full_syncs_before) >= FAILED_SYNCS_MAX,
@@ -85,6 +100,25 @@ impl PersistenceWatch {
                 _ => None,
             },
         });
+    }
+
+    /// Returns [`LastKnown::log_reach`].
+    fn observe_log(&mut self, info: &Info, is_logging_master: bool) -> Option<u64> {
+        let last_sizes = self.last_sizes.take();
+        let offset = info.offset().filter(|_| is_logging_master)?;
+        // A slow disk postpones the writes to the log, but not the replies.
+        let buffered = info.number("aof_buffer_length");
+        let logged = info.number("aof_current_size").saturating_add(buffered);
+        self.last_sizes = Some((offset, logged));
+        // A rewrite shrinks the log.
+        if let Some((last_offset, last_logged)) = last_sizes.filter(|(_, last_logged)| *last_logged <= logged)
+        {
+            let unlogged = offset.saturating_sub(last_offset).saturating_sub(logged - last_logged);
+            self.unlogged_bytes_max = self.unlogged_bytes_max.max(unlogged);
+        }
+        let margin =
+            self.unlogged_bytes_max.saturating_mul(UNLOGGED_GROWTH_MAX).saturating_add(UNLOGGED_BYTES_MIN);
+        Some(offset.saturating_sub(buffered).saturating_add(margin))
     }
 }
 
@@ -233,6 +267,30 @@ mod tests {
         assert!(!is_current(&[rewriting]) && !is_current(&[LOG, "", rewriting]));
         assert!(!is_current(&[LOG, &format!("run_id:second\n{rewriting}")]));
         assert!(!is_current(&[LOG, &format!("aof_last_write_status:err\n{LOG}")]));
+    }
+
+    #[test]
+    fn a_restart_on_a_log_that_had_been_turned_off_is_remembered() {
+        let restarted = &format!("run_id:second\n{LOG}");
+        assert!(known_after(&[LOG, "", restarted, restarted]).follows_unlogged_run);
+        assert!(
+            !known_after(&[LOG, restarted]).follows_unlogged_run && !known_after(&[LOG]).follows_unlogged_run
+        );
+    }
+
+    #[test]
+    fn the_reach_of_a_log_allows_for_unlogged_traffic_but_not_for_buffered_writes() {
+        let sizes = |offset: u64, bytes: u64, buffered: u64| {
+            format!(
+                "master_repl_offset:{offset}\naof_current_size:{bytes}\naof_buffer_length:{buffered}\n{LOG}"
+            )
+        };
+        let reach = |next: &str| known_after(&[&sizes(1000, 500, 0), next]).log_reach;
+        assert_eq!(reach(&sizes(1300, 800, 0)), Some(1300 + UNLOGGED_BYTES_MIN));
+        assert_eq!(reach(&sizes(1300, 600, 200)), Some(1100 + UNLOGGED_BYTES_MIN));
+        assert_eq!(reach(&sizes(1300, 700, 0)), Some(1300 + 100 * UNLOGGED_GROWTH_MAX + UNLOGGED_BYTES_MIN));
+        assert_eq!(reach(&sizes(1300, 90, 0)), Some(1300 + UNLOGGED_BYTES_MIN), "it was rewritten");
+        assert_eq!(reach(""), None);
     }
 
     #[test]
