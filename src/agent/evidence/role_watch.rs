@@ -48,6 +48,8 @@ struct RoleWatch<'a> {
     continuity: Continuity,
     /// The latest assignments, and the uptime since which they have been the same.
     settled: Option<(Assignments, Duration)>,
+    /// Whether a step or a switchover was working on the server in the last round.
+    was_in_flux: bool,
 }
 
 pub async fn run(node: &Node, mesh: &Mesh) {
@@ -55,8 +57,16 @@ pub async fn run(node: &Node, mesh: &Mesh) {
     let saved: RoleRecord =
         atomic_file::read_json_or_log(&file(node), "a second master may go unreported").unwrap_or_default();
     let record = saved.clone();
-    let mut watch =
-        RoleWatch { node, mesh, upkeep, record, saved, continuity: Continuity::default(), settled: None };
+    let mut watch = RoleWatch {
+        node,
+        mesh,
+        upkeep,
+        record,
+        saved,
+        continuity: Continuity::default(),
+        settled: None,
+        was_in_flux: false,
+    };
     let mut states = mesh.states();
     while mesh.next_round(&mut states).await {
         if !mesh.is_current() {
@@ -113,10 +123,14 @@ impl RoleWatch<'_> {
         // A hook may start the server as a master, and then demote it.
         let is_restarting = restarts_server(transaction, name);
         let is_in_flux = is_restarting || transaction.is_held(name);
-        let period = match self.has_settled(transaction, is_in_flux) {
-            _ if follows_gap => Period::Gap,
-            true => Period::Calm,
-            false => Period::Busy,
+        let was_in_flux = std::mem::replace(&mut self.was_in_flux, is_in_flux);
+        let has_settled = self.has_settled(transaction);
+        let period = if follows_gap {
+            Period::Gap
+        } else if has_settled && !is_in_flux && !was_in_flux {
+            Period::Calm
+        } else {
+            Period::Busy
         };
         let spots = &mut self.record.spots;
         if is_restarting {
@@ -129,14 +143,14 @@ impl RoleWatch<'_> {
         }
     }
 
-    fn has_settled(&mut self, transaction: &Transaction, is_in_flux: bool) -> bool {
+    fn has_settled(&mut self, transaction: &Transaction) -> bool {
         let assignments = Assignments {
             term: transaction.term(),
             master: transaction.topology.master_of(&self.node.name).cloned(),
             own_orders: self.upkeep.own_role_orders(),
         };
         let now = self.node.clock.uptime();
-        self.settled.take_if(|(known, _)| is_in_flux || *known != assignments);
+        self.settled.take_if(|(known, _)| *known != assignments);
         let (_, since) = self.settled.get_or_insert((assignments, now));
         now.saturating_sub(*since) >= SETTLING_TIME
     }
