@@ -251,7 +251,7 @@ fn a_second_master_that_its_sidecar_has_missed_casts_doubt_on_the_rollback() -> 
 fn a_rollback_that_waits_only_for_a_sidecar_learns_what_that_has_missed() -> Result<()> {
     let lab = Cluster::start(Plan::new("redis-7.0", "redis-8.0"))?;
     lab.command(&["start", "--to", lab.plan.to, "--canary", "1", "--canary-soak", "30m"])?;
-    lab.await_phase("soaking")?;
+    lab.await_phase("resting")?;
     let master = lab.await_in_sync()?;
     let is_untouched = |site: &Site| {
         let version = site.info("server").map(|info| info.get("redis_version").map(str::to_owned));
@@ -265,7 +265,9 @@ fn a_rollback_that_waits_only_for_a_sidecar_learns_what_that_has_missed() -> Res
     make_second_master(second.connect()?, master.connect()?)?;
     command!("REPLICAOF", source.ip().to_string(), source.port()).exec(&mut second.connect()?)?;
     command!("CONFIG", "RESETSTAT").exec(&mut second.connect()?)?;
-    await_condition("the sidecar is missed", || Ok(lab.command(&["explain"])?.contains("does not answer")))?;
+    lab.await_status("the sidecar is missed", |status| {
+        status["nodes"].as_array().into_iter().flatten().any(|node| node["reachable"] == false)
+    })?;
     lab.command(&["rollback", "--force"])?;
     await_condition("the rollback waits", || Ok(lab.command(&["status"])?.contains("[gate-node]")))?;
 
