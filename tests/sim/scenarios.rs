@@ -530,7 +530,7 @@ fn a_rollback_asks_for_working_saves_if_only_the_master_s_memory_has_every_write
     assert!(outcomes.iter().all(|outcome| outcome.seen.contains(&Seen::RolledBack)));
 }
 
-/// Few interleavings have Sentinel promote a node between its start and its sync, so this takes a seed that does.
+/// Few interleavings have Sentinel promote a node between its start and its sync, so this runs more of them.
 #[test]
 fn a_master_that_cannot_save_is_revived_even_if_it_was_promoted_during_its_own_upgrade() {
     let setup = Setup::random(3_056_247_300);
@@ -538,8 +538,13 @@ fn a_master_that_cannot_save_is_revived_even_if_it_was_promoted_during_its_own_u
         matches!(setup.bad_release, Some(BadRelease { symptom: Symptom::CantSave, .. })),
         "choose another seed"
     );
-    let outcome = Runner::new().run(setup).unwrap();
-    assert!(outcome.seen.is_superset(&[Seen::Failover, Seen::RevivedByRestart].into()), "{outcome:?}");
+    let mut runner = Runner::new();
+    let is_revived_after_failover = |&seed: &u64| {
+        let outcome =
+            runner.run(Setup { seed, ..setup.clone() }).unwrap_or_else(|why| panic!("{seed}: {why}"));
+        outcome.seen.is_superset(&[Seen::Failover, Seen::RevivedByRestart].into())
+    };
+    assert!((0..5 * INTERLEAVINGS).filter(is_revived_after_failover).count() > 0);
 }
 
 #[test]
