@@ -67,11 +67,12 @@ pub async fn run(node: &Node, mesh: &Mesh) {
         settled: None,
         was_in_flux: false,
     };
+    // A poll follows as soon as the state is current, and its report waits for the first round.
+    let mut reports = mesh.own_report.subscribe();
+    while !mesh.is_current() && reports.changed().await.is_ok() {}
     let mut states = mesh.states();
+    states.mark_changed();
     while mesh.next_round(&mut states).await {
-        if !mesh.is_current() {
-            continue;
-        }
         let began_at = node.clock.uptime();
         let state = mesh.state();
         let is_complete = match state.running().filter(|running| running.repairs().is_some()) {

@@ -134,6 +134,9 @@ fn a_crash_is_told_from_a_clean_restart() -> Result<()> {
     ensure!(crashes["certain"] == 1 && crashes["signal"] == 11, "{crashes}");
 
     lab.await_in_sync()?;
+    lab.await_status("all nodes answer", |status| {
+        status["nodes"].as_array().into_iter().flatten().all(|node| node["reachable"] == true)
+    })?;
     ensure!(lab.upgrade(master, &["finalize"])?.is_err(), "it was finalized");
     lab.command(master, &["waive", "server-crashed"])?;
     lab.command(master, &["finalize"])?;
