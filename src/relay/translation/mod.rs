@@ -137,20 +137,16 @@ impl Translation {
     }
 
     /// Stops limiting links to the formats of the upgrade's source release, because that release can't hold `content`. Returns
-    /// the release, or `None` if no such limit was in effect.
-    pub fn exceed_pin(&self, content: &str) -> Option<Release> {
+    /// the release, or `None` if no such limit was in effect. The `loss` that the caller is going to count is noted in the same step,
+    /// because a replica reconnects at once, and gets that content again.
+    pub fn exceed_pin(&self, content: &str, loss: Option<&Loss>) -> Option<Release> {
         let mut inner = self.inner.lock();
         let release = inner.pin.as_ref().filter(|_| inner.exceeded_by.is_none())?.release.clone();
-        inner.exceeded_by = Some(content.to_owned());
+        (inner.exceeded_by, inner.first_loss) = (Some(content.to_owned()), loss.cloned());
         Some(release)
     }
 
-    /// Notes that the loss by which the pin has lost its effect has been counted.
-    pub fn note_first_loss(&self, loss: &Loss) {
-        self.inner.lock().first_loss = Some(loss.clone());
-    }
-
-    /// Returns whether `loss` is about the same content as the one of [`Self::note_first_loss`]. A snapshot and a command describe
+    /// Returns whether `loss` is about the same content as the one of [`Self::exceed_pin`]. A snapshot and a command describe
     /// it differently, so the description matters only if there is no key.
     pub fn is_first_loss(&self, loss: &Loss) -> bool {
         self.inner.lock().first_loss.as_ref().is_some_and(|first| {
@@ -433,8 +429,8 @@ mod tests {
         let pin = ReleasePin { release: "redis-7.0".parse().unwrap(), who: "upgrade transaction 3".into() };
         let translation = open();
         translation.set_pin(Some(pin.clone()), &pin.who, 7);
-        assert_eq!(translation.exceed_pin("array: array"), Some(pin.release.clone()));
-        assert_eq!(translation.exceed_pin("array: array"), None, "it gives way once");
+        assert_eq!(translation.exceed_pin("array: array", None), Some(pin.release.clone()));
+        assert_eq!(translation.exceed_pin("array: array", None), None, "it gives way once");
         translation.save_pin(Some(&pin)).unwrap();
 
         let translation = open();
@@ -524,11 +520,16 @@ mod tests {
             key: key.map(|key| key.as_bytes().to_vec()),
             db: 0,
         };
-        translation.note_first_loss(&loss("hash-field-ttl", "the expiry of 1 fields of a hash", Some("h")));
+        let exceed_by = |first: &Loss| {
+            let pin = ReleasePin { release: "redis-7.0".parse().unwrap(), who: first.kind.to_owned() };
+            translation.set_pin(Some(pin), "a test", 7);
+            translation.exceed_pin(&first.what, Some(first)).unwrap();
+        };
+        exceed_by(&loss("hash-field-ttl", "the expiry of 1 fields of a hash", Some("h")));
         assert!(translation.is_first_loss(&loss("hash-field-ttl", "a hash", Some("h"))));
         assert!(!translation.is_first_loss(&loss("hash-field-ttl", "a hash", Some("other"))));
         assert!(!translation.is_first_loss(&loss("array", "an array", Some("h"))));
-        translation.note_first_loss(&loss("function-library", "a", None));
+        exceed_by(&loss("function-library", "a", None));
         assert!(translation.is_first_loss(&loss("function-library", "a", None)));
         assert!(!translation.is_first_loss(&loss("function-library", "b", None)));
     }

@@ -37,18 +37,22 @@ pub fn reconnect_replica(context: &Arc<RelayContext>, replica: Option<PeerName>)
 /// Stops restricting links to the old release's formats, because upgraded servers have exchanged content that the old release
 /// can't represent. `loss` is recorded as a loss that a rollback would cause.
 pub fn exceed_pin(context: &Arc<RelayContext>, link: &Link, loss: &Loss) {
-    if let Some(release) = yield_pin(context, &loss.to_string(), Some(link.id)) {
-        context.sessions.translation.note_first_loss(loss);
+    if let Some(release) = yield_pin(context, &loss.to_string(), Some((link, loss))) {
         let peer = link.peer(context.directory.own_name());
         context.sessions.losses.record_for_rollback(loss, peer.as_ref(), &release, unix_now_s());
     }
 }
 
 /// Stops limiting links to the formats of the upgrade's source release, because upgraded nodes have content that it can't hold.
-/// Returns that release, or `None` if no such limit was in effect. `link` is the ID of the link that carried the content, if that
-/// link passes through this node.
-pub fn yield_pin(context: &Arc<RelayContext>, content: &str, link: Option<u64>) -> Option<Release> {
-    let release = context.sessions.translation.exceed_pin(content)?;
+/// Returns that release, or `None` if no such limit was in effect. `seen` is the link that carried the content, with the loss, if
+/// that link passes through this node.
+pub fn yield_pin(
+    context: &Arc<RelayContext>,
+    content: &str,
+    seen: Option<(&Link, &Loss)>,
+) -> Option<Release> {
+    let (link, loss) = seen.map(|(link, loss)| (link.id, loss)).unzip();
+    let release = context.sessions.translation.exceed_pin(content, loss)?;
     tracing::warn!(link, %release, content,
         "the release that the upgrade comes from can't hold this content: upgraded nodes exchange it from now on, and a \
          rollback would lose it");
