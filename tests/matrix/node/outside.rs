@@ -193,7 +193,7 @@ fn replicas_refuse_a_master_that_has_lost_most_keys_to_an_old_snapshot_and_the_r
 
     master.stop()?;
     let roll_back = |options: &str| site.segue(0, &format!("upgrade rollback --wait --timeout 9m {options}"));
-    assert_fails_with(roll_back("--force"), &["it has lost most of the keys"])?;
+    assert_fails_with(roll_back("--force"), &["it has restarted, and has ", " keys against "])?;
     roll_back("--accept-losses")?;
     site.nodes.iter().try_for_each(|node| await_key(node, "unsaved-19"))
 }
