@@ -169,6 +169,7 @@ fn seeds_with_rare_combinations_of_faults_end_well() {
         3_996_329_683,
         4_022_202_819,
         4_025_573_577,
+        4_151_342_423,
         4_199_076_597,
     ] {
         assert_eq!(Runner::new().run(Setup::random(seed)).err(), None, "{seed}");

@@ -149,9 +149,18 @@ impl Round<'_> {
         }
         let outage = self.outage().await;
         let is_news = outage != self.transaction.outage_of(&self.node.name);
-        if is_news && !self.is_own_restart() {
+        if is_news && (outage.is_some() || !self.is_still_fenced().await) && !self.is_own_restart() {
             self.report(ServerReport::Outage(outage)).await;
         }
+    }
+
+    /// Returns whether a revival has stopped the server, and it is still down. If it had only just come back, the polls show no
+    /// outage yet.
+    async fn is_still_fenced(&self) -> bool {
+        let is_fenced = |running: &Transaction| {
+            running.repairs().is_some_and(|repairs| repairs.fenced.contains(&self.node.name))
+        };
+        self.upkeep.presence().await == Presence::Gone && self.mesh.state().running().is_some_and(is_fenced)
     }
 
     /// Returns whether the server may be down because of this node's own steps, which then also bring it back.
