@@ -20,6 +20,8 @@ pub struct Workload {
     pub errors: BTreeMap<String, u64>,
     /// Number of redirections, and of the errors that a change of the master causes.
     pub excused: u64,
+    /// Number of errors that no call other than a script's accounts for.
+    pub script_errors: u64,
     pub keys: u64,
     /// The memory that those take.
     pub data_bytes: u64,

@@ -18,9 +18,11 @@ enum Reply {
     Moved,
     /// A script whose write a replica has refused.
     ReadOnly,
+    /// A write outside any script that a replica has refused.
+    Refused,
 }
 
-use Reply::{Fails, Moved, NoScript, Ok, ReadOnly, Rejected};
+use Reply::{Fails, Moved, NoScript, Ok, ReadOnly, Refused, Rejected};
 
 type Traffic<'a> = &'a [(&'static str, Reply, u64)];
 
@@ -33,7 +35,7 @@ fn count(totals: &mut Workload, traffic: Traffic<'_>) {
             Fails(code) => (times, times, Some(code)),
             NoScript => (times, times, Some("NOSCRIPT")),
             Rejected(code) => (0, 0, Some(code)),
-            Moved => (0, 0, None),
+            Moved | Refused => (0, 0, None),
             ReadOnly => (times, times, None),
         };
         command.executed += executed;
@@ -41,11 +43,14 @@ fn count(totals: &mut Workload, traffic: Traffic<'_>) {
         command.rejected += times - executed;
         command.repairable += if matches!(reply, NoScript) { times } else { 0 };
         command.micros += 10 * executed;
+        totals.script_errors += if command.is_script && code.is_some() { failed } else { 0 };
+        if matches!(reply, ReadOnly | Refused) {
+            totals.commands.entry("EVAL".to_owned()).or_default().passed_on += times;
+        }
         if matches!(reply, ReadOnly) {
-            command.passed_on += times;
             totals.commands.entry("SET".to_owned()).or_default().rejected += times;
         }
-        totals.excused += if matches!(reply, Moved | ReadOnly) { times } else { 0 };
+        totals.excused += if matches!(reply, Moved | ReadOnly | Refused) { times } else { 0 };
         if let Some(code) = code {
             *totals.errors.entry(code.to_owned()).or_default() += times;
         }
@@ -136,6 +141,16 @@ fn a_script_is_no_finding_while_it_fails_only_for_its_refused_writes() {
     let mut server = Server::after(&[("EVAL", Ok, 100)]);
     assert_eq!(server.run(10, &[("EVAL", ReadOnly, 50)]), NONE);
     assert_eq!(server.run(INTERVALS_MIN, &[("EVAL", ReadOnly, 50), ("EVAL", Fails("ERR"), 10)]), ["EVAL"]);
+}
+
+#[test]
+fn the_refused_writes_of_other_clients_do_not_hide_a_failing_script() {
+    let mut server = Server::after(&[("EVAL", Ok, 100)]);
+    assert_eq!(
+        server.run(10, &[("EVAL", ReadOnly, 50), ("SET", Refused, 500), ("GET", Fails("ERR"), 9)]),
+        NONE
+    );
+    assert_eq!(server.run(INTERVALS_MIN, &[("SET", Refused, 500), ("EVAL", Fails("ERR"), 10)]), ["EVAL"]);
 }
 
 #[test]

@@ -36,6 +36,7 @@ pub fn between(earlier: &Workload, later: &Workload) -> Option<Workload> {
         commands,
         errors: later.errors.iter().map(added_errors).collect(),
         excused: later.excused.saturating_sub(earlier.excused),
+        script_errors: later.script_errors.saturating_sub(earlier.script_errors),
         evictions: later.evictions.saturating_sub(earlier.evictions),
         ..*later
     })
@@ -50,6 +51,17 @@ pub enum Bound {
     MostFailures,
 }
 
+/// Returns how often a script has failed with an error of its own, which other clients' excused errors therefore can't explain.
+fn own_errors(workload: &Workload, command: &CommandCounters) -> u64 {
+    if !command.is_script {
+        return 0;
+    }
+    let unexcused = workload.errors.values().copied().fold(0, u64::saturating_add);
+    let scripts = workload.commands.values().filter(|other| other.is_script);
+    let of_other_scripts = scripts.map(|script| script.failed).fold(0, u64::saturating_add) - command.failed;
+    workload.script_errors.min(unexcused).saturating_sub(of_other_scripts).min(command.failed)
+}
+
 /// Returns the calls of each command that was used, without those whose errors are excused.
 pub fn calls(workload: &Workload, bound: Bound) -> impl Iterator<Item = (&String, &CommandCounters, Calls)> {
     let all_rejected =
@@ -60,7 +72,10 @@ pub fn calls(workload: &Workload, bound: Bound) -> impl Iterator<Item = (&String
         let (rejected, failed) = match bound {
             Bound::FewestFailures => (
                 counters.rejected.saturating_sub(workload.excused),
-                counters.failed.saturating_sub(excused_failures.max(counters.passed_on)),
+                counters
+                    .failed
+                    .saturating_sub(excused_failures.max(counters.passed_on))
+                    .max(own_errors(workload, counters)),
             ),
             Bound::MostFailures => {
                 (counters.rejected.min(all_rejected.saturating_sub(workload.excused)), counters.failed)

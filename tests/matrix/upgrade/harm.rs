@@ -222,6 +222,22 @@ fn scripts_and_transactions_that_write_to_a_replica_are_no_finding() -> Result<(
 }
 
 #[test]
+fn refused_writes_do_not_hide_a_script_that_fails_on_a_replica() -> Result<()> {
+    let lab = Cluster::start(Plan::new("redis-6.0", "redis-8.0"))?;
+    lab.sites().try_for_each(|site| run_script(site))?;
+    lab.command(&["start", "--to", lab.plan.to])?;
+    lab.await_phase("upgraded")?;
+    let master = lab.await_in_sync()?;
+    let replica = lab.sites().find(|site| site.port != master.port).context("no replica")?;
+    let write = || anyhow::Ok(command!("INCR", "calls").exec(&mut replica.connect()?)?);
+    lab.await_status("the script is a finding", |status| {
+        (0..5).for_each(|_| assert!(run_script(replica).is_err() && write().is_err() && write().is_err()));
+        !health(status)["failing"].is_null()
+    })
+    .map(drop)
+}
+
+#[test]
 #[ignore = "fetches Celery, RQ and BullMQ"]
 fn job_queues_are_no_finding() -> Result<()> {
     let lab = Lab::start(&Plan::new("redis-7.0", "valkey-8.1"))?;

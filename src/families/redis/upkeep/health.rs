@@ -163,6 +163,7 @@ pub fn workload(info: &Info) -> Workload {
         commands,
         errors,
         excused,
+        script_errors: script_errors(info),
         keys: info.keys(),
         data_bytes: assess::usage(info).data_bytes.saturating_sub(info.number("used_memory_startup")),
         evictions: info.number("evicted_keys"),
@@ -173,9 +174,26 @@ pub fn workload(info: &Info) -> Workload {
 /// rejected write and a failed script.
 fn refused_script_writes(info: &Info) -> u64 {
     let count = |code| info.get(&format!("errorstat_{code}")).map_or(0, |fields| field(fields, "count"));
-    // Before 7.0, every error in a script has the same code.
-    let unspecified = if info.is_since(7, 0) || info.is_master() { 0 } else { count("ERR") };
+    let unspecified = if hides_refused_writes(info) { count("ERR") } else { 0 };
     count("READONLY").saturating_add(count("NOREPLICAS")).saturating_add(unspecified)
+}
+
+/// Before 7.0, a replica reports a script's refused write like any other error in a script.
+fn hides_refused_writes(info: &Info) -> bool {
+    !info.is_since(7, 0) && !info.is_master()
+}
+
+/// Returns [`Workload::script_errors`]. Unknown commands end up there too, because they have no counters.
+fn script_errors(info: &Info) -> u64 {
+    if hides_refused_writes(info) {
+        return 0;
+    }
+    let accounted = info.entries("cmdstat_").map(|(name, fields)| {
+        let is_script = SCRIPTS.iter().any(|script| script.eq_ignore_ascii_case(name));
+        let failed = if is_script { 0 } else { field(fields, "failed_calls") };
+        failed.saturating_add(field(fields, "rejected_calls"))
+    });
+    accounted.fold(info.number("total_error_replies"), u64::saturating_sub)
 }
 
 /// Returns a number from a list such as `calls=1,usec=2`, or 0.
@@ -232,6 +250,18 @@ mod tests {
         assert_eq!(found.commands, [("EVALSHA".to_owned(), evalsha), ("XGROUP".to_owned(), xgroup)].into());
         assert_eq!(found.errors, [("BUSYGROUP".to_owned(), 3), ("NOSCRIPT".to_owned(), 6)].into());
         assert_eq!((found.excused, found.counts_failures), (7, true));
+    }
+
+    #[test]
+    fn the_errors_of_scripts_are_those_that_no_other_call_accounts_for() {
+        let script_errors = |version: &str| {
+            let info = format!(
+                "redis_version:{version}\r\nrole:slave\r\ntotal_error_replies:17\r\ncmdstat_eval:failed_calls=5\r\n\
+                cmdstat_set:rejected_calls=11\r\ncmdstat_config|set:failed_calls=2\r\n"
+            );
+            workload(&info.into()).script_errors
+        };
+        assert_eq!(["8.0.6", "6.2.14"].map(script_errors), [4, 0]);
     }
 
     #[test]
