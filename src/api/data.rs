@@ -14,15 +14,29 @@ pub struct DataResult {
     pub reasons: Vec<String>,
     /// The directories with files that may have newer writes, by node.
     pub kept_files: BTreeMap<PeerName, BTreeSet<String>>,
+    /// Whether the sidecars have watched for restarts of the masters. Older ones don't, nor does `driver = "exec"`.
+    pub is_watched: bool,
+    /// The masters that have failed, and have restarted from their append-only files. A write that had not reached those isn't covered.
+    pub restarted_on_log: BTreeSet<PeerName>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DataLoss {
-    /// Nothing was lost.
+    /// Nothing was lost that the master had acknowledged, within the limits of `is_watched` and `restarted_on_log`.
     None,
     /// Something may have been lost.
     Unknown,
     /// Something is known to be lost.
     Lost,
+}
+
+/// A reading of a server that has an append-only file.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogMark {
+    /// The replication offset.
+    pub offset: u64,
+    /// The size of the log once it has every write up to that.
+    pub logged_bytes: u64,
 }

@@ -38,6 +38,10 @@ pub fn judge(status: &FullStatus, repairs: Option<&Repairs>) -> Option<DataResul
         loss: reasons.first().map_or(DataLoss::None, |(loss, _)| *loss),
         reasons: reasons.into_iter().map(|(_, text)| text).collect(),
         kept_files: repairs.map(|repairs| repairs.kept_files.clone()).unwrap_or_default(),
+        is_watched: repairs
+            .and_then(|repairs| repairs.closing.as_ref())
+            .is_some_and(|closing| closing.is_watched),
+        restarted_on_log: repairs.map(|repairs| repairs.restarted_on_log.clone()).unwrap_or_default(),
     })
 }
 
@@ -50,7 +54,7 @@ pub fn of(status: &FullStatus) -> Option<DataResult> {
 pub fn describe(result: &DataResult) -> String {
     let reasons = listed(result.reasons.clone(), "; ");
     let mut text = match result.loss {
-        DataLoss::None => "Nothing was lost.".to_owned(),
+        DataLoss::None => format!("Nothing was lost. That covers {}.", coverage(result)),
         DataLoss::Unknown => format!("It is not known whether data was lost: {reasons}."),
         DataLoss::Lost => format!("Data was lost: {reasons}."),
     };
@@ -59,6 +63,22 @@ pub fn describe(result: &DataResult) -> String {
             &format!(" Files that may have newer writes are kept {}.", listed(kept_places(result), ", and "));
     }
     escape_control(&text)
+}
+
+/// Describes the writes that a result without a loss is about. No sidecar can vouch for others: a restart erases what a replica has
+/// accepted from clients, and a crash what a master had yet to log.
+pub fn coverage(result: &DataResult) -> String {
+    let acknowledged = "every write that the master has acknowledged";
+    if !result.is_watched {
+        "only Segue's own steps, because these sidecars don't notice a master's restart".to_owned()
+    } else if result.restarted_on_log.is_empty() {
+        acknowledged.to_owned()
+    } else {
+        format!(
+            "{acknowledged}, except any that {} had not yet logged before failing",
+            names(&result.restarted_on_log)
+        )
+    }
 }
 
 pub fn kept_places(result: &DataResult) -> Vec<String> {
@@ -119,6 +139,10 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
         );
         (DataLoss::Unknown, doubt)
     }));
+    if let Some(closing) = repairs.closing.as_ref().filter(|closing| !closing.awaited.is_empty()) {
+        let nodes = names(&closing.awaited);
+        reasons.push((DataLoss::Unknown, format!("{nodes} couldn't be checked at the end of the rollback")));
+    }
     if !repairs.unkept.is_empty() {
         let nodes = names(repairs.unkept.keys());
         reasons.push((

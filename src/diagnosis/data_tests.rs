@@ -1,4 +1,7 @@
-use segue_upgrade::rollback::repairs::{CopySource, DataCopy};
+use segue_upgrade::rollback::{
+    closing::Closing,
+    repairs::{CopySource, DataCopy},
+};
 
 use super::*;
 use crate::cli::upgrade::tests::upgrading;
@@ -17,7 +20,7 @@ fn revived(assurance: Assurance, unsaved_changes: u64) -> Repairs {
 
 #[test]
 fn only_a_complete_copy_has_lost_nothing() {
-    assert_eq!(last_line(&revived(Assurance::Complete, 0)), "Nothing was lost.");
+    assert!(last_line(&revived(Assurance::Complete, 0)).starts_with("Nothing was lost."));
     for assurance in [Assurance::Newest, Assurance::Accepted] {
         assert!(last_line(&revived(assurance, 0)).starts_with("It is not known whether data was lost: "));
         assert_eq!(
@@ -25,6 +28,29 @@ fn only_a_complete_copy_has_lost_nothing() {
             "Data was lost: a master was restored from the snapshot of n2, which lacked at least 7 changes."
         );
     }
+}
+
+#[test]
+fn a_result_without_a_loss_says_which_writes_it_covers() {
+    let covered = "Nothing was lost. That covers every write that the master has acknowledged";
+    let closing = Some(Closing { began_at_ms: 0, awaited: [].into(), is_watched: true });
+    let mut repairs = Repairs { closing, ..Repairs::default() };
+    assert_eq!(last_line(&repairs), format!("{covered}."));
+    repairs.restarted_on_log.insert("n1".into());
+    assert_eq!(
+        last_line(&repairs),
+        format!("{covered}, except any that n1 had not yet logged before failing.")
+    );
+    assert!(last_line(&Repairs::default()).contains("covers only Segue's own steps"));
+}
+
+#[test]
+fn a_missing_last_check_casts_doubt() {
+    let closing = Some(Closing { began_at_ms: 0, awaited: ["n3".into()].into(), is_watched: true });
+    assert_eq!(
+        last_line(&Repairs { closing, ..Repairs::default() }),
+        "It is not known whether data was lost: n3 couldn't be checked at the end of the rollback."
+    );
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use segue_api::data::LogMark;
 use serde::{Deserialize, Serialize};
 
 use crate::{cause::DriverError, upkeep::Settings};
@@ -60,7 +61,7 @@ pub enum Presence {
     Unknown,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LastKnown {
     pub keys: u64,
     /// The memory that the server had allocated.
@@ -69,8 +70,10 @@ pub struct LastKnown {
     pub has_current_log: bool,
     /// The size of that log.
     pub log_bytes: u64,
-    /// The highest offset that a replica of this master can be expected to reach while that log doesn't grow.
-    pub log_reach: Option<u64>,
+    /// The latest readings of that log since its last rewrite, oldest first.
+    pub log_marks: Vec<LogMark>,
+    /// The server had no write beyond this offset. Pings and published messages may have advanced its offset further.
+    pub written_until: u64,
     /// Whether the server's previous process had no current log when it was last seen.
     pub follows_unlogged_run: bool,
     /// Number of changes since its last snapshot.

@@ -21,7 +21,7 @@ pub trait HealthControl: Send + Sync {
     /// Queries what shows of the local server's earlier roles. Fails while it is loading its data.
     async fn role_trace(&self) -> Result<RoleTrace, DriverError>;
 
-    /// Returns a number that changes whenever this driver assigns a role to any server.
+    /// Returns how many of the local server's [`RoleTrace::orders`] this driver has sent since it started, or is about to send.
     fn own_role_orders(&self) -> u64;
 
     /// Finds out how a process of the local server has ended, which had these `settings`.

@@ -6,6 +6,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use segue_api::data::LogMark;
 use segue_store::{
     cause::DriverError,
     failure::{FailureControl, LastKnown, Presence, StoredData},
@@ -54,7 +55,9 @@ impl World {
             used_bytes: 0,
             has_current_log: self.setup.is_durable,
             log_bytes: 0,
-            log_reach: None,
+            // A simulated log has no size, and never lacks a write.
+            log_marks: vec![LogMark { offset: u64::MAX, logged_bytes: 0 }],
+            written_until: server.data.offset,
             follows_unlogged_run: false,
             unsaved_changes: server.data.offset.saturating_sub(server.saved.0.offset),
             fails_to_save: !self.can_save(at),
@@ -75,7 +78,7 @@ impl FailureControl for Handle {
     }
 
     fn last_known(&self) -> Option<LastKnown> {
-        self.lock().sidecars[self.node].last_known
+        self.lock().sidecars[self.node].last_known.clone()
     }
 
     async fn examine_files(&self, _: &Settings) -> Result<StoredData, DriverError> {

@@ -8,7 +8,7 @@ use segue_store::health::RoleTrace;
 use serde::{Deserialize, Serialize};
 
 /// The longest time between two readings in which the server counts as watched. Two queries that time out take less.
-pub const GAP_MAX: Duration = Duration::from_secs(4);
+const GAP_MAX: Duration = Duration::from_secs(4);
 /// Number of commands that it takes to promote a replica and to demote it again.
 const ROUND_TRIP_ORDERS: u64 = 2;
 
@@ -19,6 +19,8 @@ pub struct BlindSpots {
     /// Whether the last reading was of a second master.
     was_stray: bool,
     own_restart: OwnRestart,
+    /// Number of this sidecar's commands that no reading has shown yet.
+    own_orders: u64,
     /// What has yet to be reported.
     pub missed: Missed,
 }
@@ -45,9 +47,9 @@ pub struct Missed {
 pub enum Period {
     /// The sidecar was down or frozen.
     Gap,
-    /// No sidecar has assigned any role.
+    /// A step was restarting the server, or another node's switchover was holding it.
+    InFlux,
     Calm,
-    Busy,
 }
 
 /// Tells whether the readings of one sidecar process have been continuous. The times are the host's uptime.
@@ -79,10 +81,18 @@ impl BlindSpots {
         self.own_restart = OwnRestart::None;
     }
 
+    /// Notes that this sidecar has sent the server further commands that assign a role, or is about to.
+    pub const fn expect_orders(&mut self, count: u64) {
+        self.own_orders = self.own_orders.saturating_add(count);
+    }
+
     /// Takes in a reading. `may_be_master` is whether the agreed state would account for that role.
     pub fn observe(&mut self, trace: &RoleTrace, period: Period, may_be_master: bool) {
         let was_stray = std::mem::replace(&mut self.was_stray, trace.is_master && !may_be_master);
-        let Some(last) = self.last.replace(trace.clone()) else { return };
+        let Some(last) = self.last.replace(trace.clone()) else {
+            self.own_orders = 0;
+            return;
+        };
         let has_restarted = last.run != trace.run;
         let is_own_restart = has_restarted && self.own_restart == OwnRestart::Expected;
         if is_own_restart {
@@ -90,15 +100,21 @@ impl BlindSpots {
         }
         let is_reset = !has_restarted && (trace.count_age < last.count_age || trace.orders < last.orders);
         let orders = if has_restarted || is_reset { trace.orders } else { trace.orders - last.orders };
-        let has_ended_stray = was_stray && (has_restarted || !trace.is_master);
-        let has_signs_of_promotion = has_ended_stray || orders >= ROUND_TRIP_ORDERS;
+        let own_orders = self.own_orders.min(orders);
+        // Any others were for the previous process.
+        self.own_orders = if has_restarted { 0 } else { self.own_orders - own_orders };
+        // The sidecar reports a second master that it demotes itself.
+        let has_ended_stray = was_stray && own_orders == 0 && (has_restarted || !trace.is_master);
+        let promotions = u64::from(trace.is_master && !last.is_master);
+        let has_signs_of_promotion = has_ended_stray || orders - own_orders >= ROUND_TRIP_ORDERS + promotions;
+        let is_rightful_master = last.is_master && !was_stray && trace.is_master;
         match period {
             Period::Gap => {
                 self.missed.restart |= has_restarted && !is_own_restart;
-                self.missed.promotion |= has_signs_of_promotion || is_reset;
+                self.missed.promotion |= !is_rightful_master && (has_signs_of_promotion || is_reset);
             }
-            Period::Calm => self.missed.promotion |= has_signs_of_promotion,
-            Period::Busy => {}
+            Period::Calm => self.missed.promotion |= !is_rightful_master && has_signs_of_promotion,
+            Period::InFlux => {}
         }
     }
 }
@@ -122,10 +138,30 @@ mod tests {
     }
 
     #[test]
-    fn two_commands_may_have_been_a_promotion_unless_sidecars_were_assigning_roles() {
-        for (period, expected) in [(Gap, PROMOTION), (Calm, PROMOTION), (Busy, NOTHING)] {
+    fn two_commands_may_have_been_a_promotion_unless_the_server_was_in_flux() {
+        for (period, expected) in [(Gap, PROMOTION), (Calm, PROMOTION), (InFlux, NOTHING)] {
             assert_eq!(missed([&replica("a", 5), &replica("a", 6)], period), NOTHING);
             assert_eq!(missed([&replica("a", 5), &replica("a", 7)], period), expected);
+        }
+    }
+
+    #[test]
+    fn each_command_of_the_sidecar_accounts_for_one_even_if_a_reading_precedes_it() {
+        for (orders, expected) in [(3, NOTHING), (4, PROMOTION)] {
+            let mut spots = BlindSpots::default();
+            spots.observe(&replica("a", 0), Calm, false);
+            spots.expect_orders(2);
+            spots.observe(&replica("a", 0), Calm, false);
+            spots.observe(&replica("a", orders), Calm, false);
+            assert_eq!(spots.missed, expected);
+        }
+    }
+
+    #[test]
+    fn a_promotion_that_has_lasted_accounts_for_one_command() {
+        for (orders, expected) in [(2, NOTHING), (3, PROMOTION)] {
+            let master = RoleTrace { is_master: true, ..replica("a", orders) };
+            assert_eq!(missed([&replica("a", 0), &master], Gap), expected);
         }
     }
 
@@ -135,7 +171,7 @@ mod tests {
         assert_eq!(missed([&second, &second], Calm), NOTHING);
         for next in [replica("a", 2), replica("b", 0)] {
             assert_eq!(missed([&second, &next], Calm), PROMOTION);
-            assert_eq!(missed([&second, &next], Busy), NOTHING);
+            assert_eq!(missed([&second, &next], InFlux), NOTHING);
         }
     }
 

@@ -19,6 +19,7 @@ use segue_upgrade::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::record_file;
 use crate::{mesh::Mesh, node::Node, steps::old_store::OldStore};
 
 const FILE: &str = "upgrade-health.json";
@@ -130,11 +131,7 @@ impl HealthWatch {
 
     fn save(&self) {
         let record = self.record.lock().clone();
-        if let Err(error) = atomic_file::write_json(&self.node.config().state.dir, &self.file(), &record)
-            && let Some(unsaid) = self.node.log_allowed(FILE)
-        {
-            tracing::warn!(%error, unsaid, file = FILE, "a restart of the sidecar would lose what it has observed of the server");
-        }
+        record_file::save(&self.node, FILE, &record);
     }
 
     fn file(&self) -> PathBuf {

@@ -3,6 +3,7 @@
 mod assessor;
 mod blind_spots;
 mod health;
+mod record_file;
 pub mod rehearsal;
 pub(crate) mod role_watch;
 

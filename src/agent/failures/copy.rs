@@ -10,13 +10,16 @@ use segue_store::{
     upkeep::Adapter,
 };
 use segue_upgrade::{
-    rollback::repairs::{CopySource, DataCopy, Revival, ServerOutage},
+    rollback::{
+        log_index::{LastWrite, LogIndex},
+        queries::RepairQueries,
+        repairs::{CopySource, DataCopy, Revival, ServerOutage},
+    },
     steps::Generation,
 };
 
 use super::{Round, files};
 use crate::node::{EMPTY_OFFSET_MAX, change::data_plan, is_release};
-use segue_upgrade::rollback::queries::RepairQueries;
 
 impl Round<'_> {
     /// Returns `None` while it isn't known whether the data is in the server or only in its files.
@@ -104,6 +107,11 @@ impl Round<'_> {
         Some(DataCopy {
             source: CopySource::Memory,
             position: has_position.then(|| (own.replication_id.clone(), own.offset)),
+            last_write: Some(LastWrite {
+                history: own.replication_id.clone(),
+                offset: known.written_until,
+                later_bytes: 0,
+            }),
             written_at_ms,
             complete_until_ms: in_sync_at_ms.min(written_at_ms),
             is_current: known.has_current_log,
@@ -117,8 +125,7 @@ impl Round<'_> {
         let known = self.upkeep.last_known().unwrap_or_default();
         let sightings = self.node.sightings.lock().clone();
         let in_sync_at_ms = sightings.in_sync_at().map(|at| self.agreed_ms(at));
-        let (history, seen_at_ms) =
-            sightings.last.map(|(own, at)| (own.replication_id, self.agreed_ms(at))).unzip();
+        let (last_status, seen_at_ms) = sightings.last.map(|(own, at)| (own, self.agreed_ms(at))).unzip();
         let base = DataCopy { restarts: true, obstacle: self.obstacle(), ..DataCopy::default() };
         match files::examine(self.node, self.upkeep, self.transaction, self.old_store()).await {
             Ok(StoredData::Nothing) => {
@@ -133,14 +140,18 @@ impl Round<'_> {
                 let complete_until_ms =
                     if known.has_current_log { in_sync_at_ms } else { in_sync_at_ms.min(written_at_ms) };
                 let is_current = known.has_current_log;
-                let reach = known.log_reach.map(|reach| reach.saturating_add(bytes - known.log_bytes));
-                let log_reach = history.zip(reach);
+                let logging = last_status.filter(|_| is_current);
                 DataCopy {
                     source: CopySource::Log,
                     written_at_ms,
                     complete_until_ms,
                     is_current,
-                    log_reach,
+                    last_write: logging.as_ref().and_then(|own| end_of_log(own, &known, bytes)),
+                    log_index: logging.filter(|own| own.is_master).map(|own| LogIndex {
+                        history: own.replication_id,
+                        marks: known.log_marks,
+                        bytes,
+                    }),
                     ..base
                 }
             }
@@ -148,6 +159,11 @@ impl Round<'_> {
                 let saved_at_ms = self.ms_before(age);
                 DataCopy {
                     source: CopySource::Snapshot,
+                    last_write: position.clone().map(|(history, offset)| LastWrite {
+                        history,
+                        offset,
+                        later_bytes: 0,
+                    }),
                     position,
                     written_at_ms: Some(saved_at_ms),
                     complete_until_ms: in_sync_at_ms.min(Some(saved_at_ms)),
@@ -188,6 +204,12 @@ impl Round<'_> {
     fn ms_before(&self, age: Duration) -> u64 {
         self.mesh.now().0.saturating_sub(age.as_millis().try_into().unwrap_or(u64::MAX))
     }
+}
+
+/// Returns where the writes end in the log of a server that was last seen with this `status`. The log now has `bytes`.
+fn end_of_log(status: &StoreStatus, known: &LastKnown, bytes: u64) -> Option<LastWrite> {
+    let later_bytes = bytes.saturating_sub(known.log_marks.last()?.logged_bytes);
+    Some(LastWrite { history: status.replication_id.clone(), offset: known.written_until, later_bytes })
 }
 
 /// Returns the number of changes that a snapshot is known to lack. The server may have saved again since it was last seen.

@@ -83,7 +83,6 @@ impl Failures {
         let mut keeper = CopyKeeper::new(node, mesh, driver);
         let mut states = mesh.states();
         let mut takeover_at = None;
-        let mut judged_restart = None;
         while mesh.next_round(&mut states).await {
             if let Some(latest) = mesh.state().transaction.as_ref().filter(|_| mesh.is_current()) {
                 keeper.round(latest).await;
@@ -94,12 +93,12 @@ impl Failures {
                 FormatRules::of_upgrade(running).has(Feature::Repairs) && running.phase != Phase::Finalizing
             };
             let Some(transaction) = state.running().filter(is_open).filter(|_| mesh.is_current()) else {
-                judged_restart = node.sightings.lock().last_restart();
+                node.sightings.lock().dismiss_restarts();
                 continue;
             };
             let round = Round { failures: self, node, mesh, driver, upkeep, transaction };
             round.report_served_history().await;
-            round.report_restart(&mut judged_restart).await;
+            report_restart(node, mesh, transaction).await;
             round.report_outage().await;
             let is_awaited =
                 |revival: &&Revival| revival.chosen.is_none() || !revival.copies.contains_key(&node.name);
@@ -126,20 +125,6 @@ impl Round<'_> {
         let news = seen.filter(|(id, served)| *id == transaction.id && served.is_news(transaction));
         if let Some(((_, served), master)) = news.zip(transaction.topology.master()) {
             report_about(master, mesh, transaction, ServerReport::Served(served)).await;
-        }
-    }
-
-    /// Reports a restart of the master that may have lost writes, unless it is the one that was `judged` last.
-    async fn report_restart(&self, judged: &mut Option<Duration>) {
-        let restart = self.node.sightings.lock().last_restart();
-        let has_log = self
-            .upkeep
-            .last_known()
-            .is_some_and(|known| known.has_current_log && !known.follows_unlogged_run);
-        let is_known =
-            self.transaction.repairs().is_some_and(|all| all.restarted_masters.contains(&self.node.name));
-        if restart <= *judged || has_log || is_known || self.report(ServerReport::Restarted).await {
-            *judged = restart;
         }
     }
 
@@ -371,6 +356,23 @@ impl Round<'_> {
     fn goal(&self) -> Generation {
         self.transaction.original(&self.node.name)
     }
+}
+
+/// Reports a restart of the master that the polls have shown. Returns whether the mesh knows of all such restarts.
+pub(crate) async fn report_restart(node: &Node, mesh: &Mesh, transaction: &Transaction) -> bool {
+    let Some(restart) = node.sightings.lock().unreported_restart() else { return true };
+    let known = node.upkeep().and_then(|upkeep| upkeep.last_known());
+    let has_log = known.is_some_and(|known| known.has_current_log && !known.follows_unlogged_run);
+    let is_known = transaction.repairs().is_none_or(|repairs| {
+        repairs.restarted_masters.contains(&node.name)
+            || has_log && repairs.restarted_on_log.contains(&node.name)
+    });
+    let report = if has_log { ServerReport::RestartedOnLog } else { ServerReport::Restarted };
+    let is_reported = is_known || report_server(node, mesh, transaction, report).await;
+    if is_reported {
+        node.sightings.lock().reported_restart = Some(restart);
+    }
+    is_reported
 }
 
 /// Returns whether the mesh has recorded the report.

@@ -40,8 +40,6 @@ pub(crate) struct Node {
     pub host: Arc<dyn Host>,
     pub shards: KnownShards,
     pub sightings: Mutex<Sightings>,
-    /// The uptime up to which the mesh knows of all that this sidecar has missed of its server's roles.
-    pub roles_checked_at: Mutex<Option<Duration>>,
     /// Wakes the task that polls this node's server.
     pub poll_now: Notify,
     /// The latest progress that the host's helper has reported.
@@ -68,7 +66,6 @@ impl Node {
             host: environment.host.clone(),
             shards: KnownShards::default(),
             sightings: Mutex::default(),
-            roles_checked_at: Mutex::default(),
             poll_now: Notify::new(),
             host_activity: Mutex::default(),
             translation_obstacles: Mutex::default(),

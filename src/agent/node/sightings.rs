@@ -30,6 +30,8 @@ pub struct Sightings {
     pub served: Option<(u64, ServedHistory)>,
     /// The latest times at which the master has come back although no step had stopped it.
     restarts: VecDeque<Duration>,
+    /// The latest of those that needs no further report.
+    pub reported_restart: Option<Duration>,
 }
 
 /// What the agreed state says about the server.
@@ -83,8 +85,12 @@ impl Sightings {
         self.last.as_ref().is_some_and(|(last, _)| last.run_id != own.run_id)
     }
 
-    pub fn last_restart(&self) -> Option<Duration> {
-        self.restarts.front().copied()
+    pub fn unreported_restart(&self) -> Option<Duration> {
+        self.restarts.front().copied().filter(|at| Some(*at) > self.reported_restart)
+    }
+
+    pub fn dismiss_restarts(&mut self) {
+        self.reported_restart = self.restarts.front().copied();
     }
 
     pub fn keeps_restarting(&self, now: Duration) -> bool {
@@ -138,7 +144,7 @@ mod tests {
             Expectation { is_restarting: true, ..MASTER },
             Duration::ZERO,
         );
-        assert_eq!(sightings.last_restart(), None);
+        assert_eq!(sightings.unreported_restart(), None);
     }
 
     #[test]

@@ -22,7 +22,6 @@ use segue_upgrade::{
     compat::{Feature, FormatRules, own_version},
     roles::TIMERS,
     roles::tenure::ServedHistory,
-    rollback::queries::RepairQueries,
     state::{Entry, EntryResponse, NodeRecord, State, proposal::Proposal},
     transaction::Transaction,
 };
@@ -36,7 +35,7 @@ pub(crate) use traffic::add_replication;
 
 use crate::{
     PERIOD,
-    evidence::{rehearsal, role_watch},
+    evidence::rehearsal,
     mesh::{
         Mesh,
         report::{IDLE_PERIOD, NodeReport, StoreReport},
@@ -55,9 +54,6 @@ const REGISTER_PERIOD: Duration = Duration::from_secs(5);
 /// Poll interval for a server that is down during an upgrade. It is short because a server that comes back as a second master
 /// accepts writes until a poll detects it.
 const RETURN_PERIOD: Duration = Duration::from_millis(20);
-
-/// How long a status report may be withheld for the sake of [`role_watch`], which includes joining the mesh.
-const WITHHELD_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The parts whose findings go into the report.
 pub(crate) struct Sources {
@@ -97,7 +93,6 @@ impl Reporter {
         let mut last_store = StoreReport::default();
         let mut published: Option<(Arc<NodeReport>, Instant)> = None;
         let mut published_supplement = Supplement::default();
-        let mut withheld_since = None;
         loop {
             self.note_changes();
 
@@ -115,7 +110,7 @@ impl Reporter {
             // Without a master, nobody can wait for the next idle report.
             let is_urgent =
                 self.mesh.state().running().is_some() || self.sources.roles.report.lock().is_urgent;
-            if !self.withholds(&report, &mut withheld_since) && (is_urgent || has_changed || is_due) {
+            if is_urgent || has_changed || is_due {
                 published_supplement.clone_from(&supplement);
                 supplement.host = supplement.host.map(|host| self.sources.routes.with_carried(host));
                 match serde_json::to_vec(&Supplemented { report: &report, supplement }) {
@@ -139,17 +134,6 @@ impl Reporter {
             }
             let _woken = self.node.clock.timeout(PERIOD, self.node.poll_now.notified()).await;
         }
-    }
-
-    /// Returns whether a report has to wait until the mesh knows what this sidecar has missed. A rollback may be waiting only for
-    /// that report, and would state its result at once.
-    fn withholds(&self, report: &NodeReport, since: &mut Option<Instant>) -> bool {
-        let is_upgrading = self.mesh.state().running().is_some_and(|running| running.repairs().is_some());
-        let has_data = report.store.as_ref().is_some_and(|store| store.error.is_none() && !store.loading);
-        let clock = &self.node.clock;
-        let is_early = is_upgrading && has_data && role_watch::is_behind(&self.node);
-        *since = is_early.then(|| since.unwrap_or(clock.now()));
-        since.is_some_and(|since| clock.since(since) < WITHHELD_TIME_MAX)
     }
 
     /// Wakes [`Self::run`] as soon as a server that was down responds again.

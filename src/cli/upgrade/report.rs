@@ -344,7 +344,7 @@ fn result(phase: &str, reason: Option<&str>) -> String {
 fn data_loss(result: &DataResult) -> String {
     let reasons = result.reasons.join("; ");
     match result.loss {
-        DataLoss::None => "nothing was lost".to_owned(),
+        DataLoss::None => format!("nothing was lost; that covers {}", data::coverage(result)),
         DataLoss::Unknown => format!("not known: {reasons}"),
         DataLoss::Lost => format!("lost: {reasons}"),
     }

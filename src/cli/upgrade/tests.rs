@@ -300,7 +300,7 @@ fn a_rollback_claims_the_newest_writes_only_without_an_unplanned_failover() {
         action: None,
         text: format!("it has replaced n1 {}", JournalLine::UNPLANNED_FAILOVER),
     };
-    assert!(outcome::end(&status).unwrap().ends_with("with the newest writes. Nothing was lost."));
+    assert!(outcome::end(&status).unwrap().contains("with the newest writes. Nothing was lost."));
     status.journal.push(failover);
     let end = outcome::end(&status).unwrap();
     assert!(end.contains("may have lost writes") && !end.contains("newest writes"), "{end}");

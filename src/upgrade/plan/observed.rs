@@ -303,6 +303,10 @@ impl Transaction {
         unplanned
     }
 
+    pub(crate) fn is_forecast(&self) -> bool {
+        self.observed.as_ref().is_some_and(|observed| observed.is_forecast)
+    }
+
     /// Prepares a copy of the transaction for a forecast, by assuming that every step succeeds and every node is reachable.
     pub(crate) fn assume_success(&mut self) {
         if let Some(observed) = &mut self.observed {

@@ -8,6 +8,7 @@ use crate::{
     plan::{Command, Event, options::Options},
     request::{RequestError, UpgradeRequest},
     roles::TIMERS,
+    standby::tests::confirm_checks,
     state::{Entry, EntryResponse, NodeRecord, State, proposal::Proposal},
     status::report::report,
     steps::{Action, ActionId, Generation, Outcome, Step, Timestamp},
@@ -80,7 +81,10 @@ impl Cluster {
         loop {
             let transaction = self.transaction().clone();
             let action = transaction.unfinished().find(|action| transaction.topology.answers(&action.node));
-            let Some(action) = action else { return restarted };
+            let Some(action) = action else {
+                confirm_checks(self.state.transaction.as_mut().unwrap(), self.now);
+                return restarted;
+            };
             if action.step == Step::Notify {
                 let is_new = action.generation == Some(Generation::New);
                 let release = if is_new { &transaction.to } else { &transaction.from };
@@ -303,6 +307,7 @@ fn no_result_is_reached_while_a_node_is_silent() {
         assert_eq!(cluster.phase(), (phase, Some("n3 does not answer, so its release can't be confirmed")));
         cluster.forget("n3");
         cluster.command(Command::Resume);
+        cluster.restarted_nodes();
         assert_eq!(cluster.phase(), (end, None));
     }
 }

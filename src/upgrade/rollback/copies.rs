@@ -152,11 +152,31 @@ fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
     (!others.any(|(_, other)| may_have_led(other) || is_beyond_log(other, own))).then_some(own)
 }
 
-/// Returns whether `copy` has got more from its master than that has logged. The log may have been turned off since the last poll,
-/// or its writes may have been postponed.
+/// Returns whether `copy` has evidently got more from its master than that has logged. The growth of a replica's own log doesn't
+/// show that, because it may be due to a rewrite.
 fn is_beyond_log(copy: &DataCopy, log: &DataCopy) -> bool {
-    let ends = copy.position.as_ref().zip(log.log_reach.as_ref());
-    ends.is_some_and(|((history, offset), (log_history, reach))| history == log_history && offset > reach)
+    let end = copy.last_write.as_ref().filter(|end| end.later_bytes == 0);
+    log.log_index.as_ref().zip(end).is_some_and(|(index, end)| index.falls_short_of(end))
+}
+
+/// Returns the nodes that may have received writes which the master's chosen log lacks. That is too unlikely to hold up the
+/// rollback, but their copies are kept.
+pub(super) fn unaccounted(revival: &Revival, shard: &[PeerName], chosen: &ChosenCopy) -> Vec<PeerName> {
+    if chosen.copy.source != CopySource::Log {
+        return Vec::new();
+    }
+    let clocks = [&by_time_of_day(revival), revival];
+    let is_older_on = |timed: &Revival, node: &PeerName| {
+        let copies = timed.copies.get(&chosen.node).zip(timed.copies.get(node));
+        copies.is_some_and(|(log, other)| includes(log, other))
+    };
+    let is_included = |node: &PeerName| {
+        let end = revival.copies.get(node).and_then(|other| other.last_write.as_ref());
+        let is_indexed =
+            chosen.copy.log_index.as_ref().zip(end).is_some_and(|(index, end)| index.includes(end));
+        is_indexed || clocks.iter().all(|timed| is_older_on(timed, node))
+    };
+    shard.iter().filter(|node| **node != chosen.node && !is_included(node)).cloned().collect()
 }
 
 /// Returns a server that may have replaced the failed master before it began to hang. It would accept writes again if it woke up.

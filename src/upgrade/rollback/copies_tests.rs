@@ -1,4 +1,5 @@
 use super::*;
+use crate::rollback::log_index::tests::{end, index};
 
 const FAILED_AT_S: u64 = 100;
 
@@ -213,10 +214,31 @@ fn a_running_replica_is_preferred_to_a_log_that_may_have_lost_its_end() {
 #[test]
 fn a_master_s_log_is_not_complete_if_a_replica_has_got_more_than_its_size_accounts_for() {
     let at_ms = Some(FAILED_AT_S * 1000);
-    let replica = |offset| DataCopy { written_at_ms: at_ms, complete_until_ms: at_ms, ..memory(offset) };
-    let own = DataCopy { log_reach: Some(("history".to_owned(), 9)), ..log(FAILED_AT_S) };
+    let replica = |offset| DataCopy {
+        written_at_ms: at_ms,
+        complete_until_ms: at_ms,
+        last_write: Some(end(offset, 0)),
+        ..memory(offset)
+    };
+    let own = DataCopy { log_index: Some(index(&[(9, 9)], 9)), ..log(FAILED_AT_S) };
     assert_eq!(choice(&[own.clone(), replica(9), replica(8)]), "n1 Complete []");
-    assert_eq!(choice(&[own, replica(10), replica(8)]), r#"n2 Accepted ["n1"]"#);
+    assert_eq!(choice(&[own, replica(900), replica(8)]), r#"n2 Accepted ["n1"]"#);
+}
+
+#[test]
+fn a_copy_is_unaccounted_for_unless_its_offset_or_its_age_shows_that_the_chosen_log_includes_it() {
+    let own = DataCopy { log_index: Some(index(&[(9, 9)], 9)), ..log(FAILED_AT_S) };
+    let replica =
+        |offset, later_bytes| DataCopy { last_write: Some(end(offset, later_bytes)), ..log(FAILED_AT_S) };
+    let doubts = |others: &[DataCopy]| {
+        let revival = revival(&[std::slice::from_ref(&own), others].concat());
+        let chosen = select(&revival, &shard(), &KeptFiles::new()).chosen.unwrap();
+        assert_eq!(chosen.assurance, Assurance::Complete);
+        format!("{:?}", unaccounted(&revival, &shard(), &chosen))
+    };
+    assert_eq!(doubts(&[replica(9, 0), log(FAILED_AT_S - 5)]), "[]");
+    assert_eq!(doubts(&[replica(39, 0), replica(9, 900)]), r#"["n2", "n3"]"#);
+    assert_eq!(doubts(&[log(FAILED_AT_S)]), r#"["n2", "n3"]"#);
 }
 
 #[test]

@@ -4,9 +4,13 @@
 
 pub(crate) mod assessment;
 #[doc(hidden)]
+pub mod closing;
+#[doc(hidden)]
 pub mod consent;
 mod copies;
 pub(crate) mod inquiry;
+#[doc(hidden)]
+pub mod log_index;
 #[doc(hidden)]
 pub mod outages;
 #[doc(hidden)]
@@ -51,6 +55,7 @@ impl Transaction {
             options.returning = None;
         }
         self.phase = Phase::RollingBack { reason };
+        self.take_closing();
         self.end_role_move();
         self.spare_standbys();
         self.pending.retain(|pending| pending.action.step == Step::MoveMaster);
@@ -72,6 +77,7 @@ impl Transaction {
         now: Timestamp,
         actions: &mut Vec<Action>,
     ) {
+        let closing = self.take_closing();
         self.advance(index, now, actions);
         if self.has(Feature::Repairs) {
             self.revive_shards(index, now);
@@ -91,7 +97,8 @@ impl Transaction {
         }
         let next = self.next_to_roll_back(index);
         if next.is_empty() {
-            if self.await_answers(now) && self.return_roles(index, now, actions) {
+            let is_done = self.await_answers(now) && self.return_roles(index, now, actions);
+            if is_done && self.await_closing(closing, now) {
                 self.phase = Phase::RolledBack { reason };
             }
             return;

@@ -27,10 +27,15 @@ pub enum ServerReport {
     Loaded { revival: u64, run: String },
     /// The master has come back from a crash without a log of its writes.
     Restarted,
+    /// The master has come back from a crash with what its log had.
+    RestartedOnLog,
     /// The server has restarted while its sidecar was down or frozen.
     RestartedUnwatched,
     /// The server may have been a second master, and no sidecar has demoted it.
-    Strayed,
+    MissedPromotion,
+    /// The sidecar has checked the server since the rollback began to close at this time, and has reported all that it found.
+    /// Not every driver `has_watched` for restarts.
+    Checked { closing_at_ms: u64, has_watched: bool },
     /// The files that may have newer writes are kept in this directory. `None` if there is none.
     KeptFiles(Option<String>),
     /// Data that may have newer writes can't be kept, for this reason.
@@ -70,7 +75,16 @@ impl Transaction {
             ServerReport::Outgrown(why) => self.give_up_recovery(&node, &why),
             ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
             ServerReport::RestartedUnwatched => drop(repairs.unwatched.insert(node)),
-            ServerReport::Strayed => drop(repairs.second_masters.insert(node)),
+            ServerReport::RestartedOnLog => drop(repairs.restarted_on_log.insert(node)),
+            ServerReport::MissedPromotion => drop(repairs.second_masters.insert(node)),
+            ServerReport::Checked { closing_at_ms, has_watched } => {
+                if let Some(closing) =
+                    repairs.closing.as_mut().filter(|open| open.began_at_ms == closing_at_ms)
+                {
+                    closing.awaited.remove(&node);
+                    closing.is_watched &= has_watched;
+                }
+            }
             ServerReport::CannotKeep(why) => {
                 repairs.unkept.insert(node.clone(), why.clone());
                 self.notice(&node, format!("its data may have newer writes, and can't be kept: {why}"));

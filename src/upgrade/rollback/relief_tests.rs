@@ -6,7 +6,7 @@ use super::*;
 use crate::{
     plan::{Command, Event},
     rollback::{consent::tests::evidence, outages::ServerReport},
-    standby::tests::{NOW, finish_steps, observe, upgraded},
+    standby::tests::{NOW, confirm_checks, finish_steps, observe, upgraded},
     status::forecast::{ForecastEvent, forecast},
     steps::Outcome,
     topology::Topology,
@@ -49,6 +49,7 @@ fn the_forecast_of_a_rollback_is_what_happens() {
             assert_eq!(rollback.pending[0].action, action);
             rollback.handle(Event::Ended(action.id, Outcome::Done), NOW);
         }
+        confirm_checks(&mut rollback, NOW);
         assert!(rollback.phase.is_over());
     }
 }

@@ -5,7 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
-use super::relief::Relief;
+use super::{
+    closing::Closing,
+    log_index::{LastWrite, LogIndex},
+    relief::Relief,
+};
 use crate::roles::{divergence::DivergedCopy, tenure::Tenure};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +44,9 @@ pub struct Repairs {
     /// The masters that have crashed without an append-only file, and that something else has started again.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub restarted_masters: BTreeSet<PeerName>,
+    /// The masters that have failed, and that the rollback or something else has started on their append-only files.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub restarted_on_log: BTreeSet<PeerName>,
     /// The servers that may have accepted writes as second masters.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub second_masters: BTreeSet<PeerName>,
@@ -73,6 +80,9 @@ pub struct Repairs {
     /// The second masters that were to be parked until their data is kept, each with its replication ID at that time.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub parked_strays: BTreeMap<PeerName, String>,
+    /// The sidecars' last check, once the rollback has nothing else to do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub closing: Option<Closing>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,9 +136,12 @@ pub struct DataCopy {
     pub source: CopySource,
     /// The replication ID and the offset of its last write. Append-only files have none.
     pub position: Option<(String, u64)>,
-    /// The replication ID of a master's log, and the highest offset that its size can account for.
+    /// What a master's log can be compared by instead.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub log_reach: Option<(String, u64)>,
+    pub log_index: Option<LogIndex>,
+    /// What is compared with that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_write: Option<LastWrite>,
     /// The run ID of the server, if that answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<String>,
@@ -208,7 +221,7 @@ pub struct ChosenCopy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Assurance {
-    /// The copy has every write that the failed master acknowledged.
+    /// The copy has every write that the failed master has logged, or that master is still serving it.
     Complete,
     /// No other copy is newer, but the failed master may have had further writes.
     Newest,

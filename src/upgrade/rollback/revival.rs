@@ -219,7 +219,9 @@ impl Transaction {
             ));
         };
 
-        if chosen.assurance != Assurance::Complete && self.may_have_diverged(&shard) {
+        if chosen.assurance == Assurance::Complete {
+            doubts.extend(copies::unaccounted(revival, &shard, &chosen));
+        } else if self.may_have_diverged(&shard) {
             doubts.extend(copies::incomparable(revival, &chosen));
         }
 
@@ -453,6 +455,9 @@ fn record_revived(repairs: &mut Repairs, chosen: ChosenCopy) {
     let harm = |chosen: &ChosenCopy| (chosen.copy.unsaved_changes > 0, chosen.assurance);
     repairs.outages.remove(&chosen.node);
     repairs.files_to_keep.remove(&chosen.node);
+    if chosen.copy.source == CopySource::Log {
+        repairs.restarted_on_log.insert(chosen.node.clone());
+    }
     if repairs.revived.get(&chosen.node).is_none_or(|earlier| harm(earlier) < harm(&chosen)) {
         repairs.revived.insert(chosen.node.clone(), chosen);
     }

@@ -8,7 +8,10 @@ use super::{choice::choose, *};
 use crate::{
     compat::FormatRules,
     plan::Command,
-    rollback::consent::{Terms, Verdict},
+    rollback::{
+        consent::{Terms, Verdict},
+        outages::ServerReport,
+    },
     steps::Outcome,
     strategy::{Finalize, MasterRestart, Order, UpgradeStrategy},
     topology::Topology,
@@ -41,7 +44,20 @@ pub fn finish_steps(upgrade: &mut Transaction) -> String {
         }
         upgrade.handle(Event::Ended(action.id, Outcome::Done), NOW);
     }
+    confirm_checks(upgrade, NOW);
     events.join(" ")
+}
+
+/// Has the sidecars answer the request that precedes the end of a rollback, if there is one.
+pub fn confirm_checks(upgrade: &mut Transaction, now: Timestamp) {
+    let Some(closing) = upgrade.repairs_mut().and_then(|repairs| repairs.closing.clone()) else { return };
+    for node in closing.awaited {
+        upgrade.note_server(
+            node,
+            ServerReport::Checked { closing_at_ms: closing.began_at_ms, has_watched: true },
+            now,
+        );
+    }
 }
 
 pub fn upgraded(topology: Topology, standbys: &[&str]) -> Transaction {

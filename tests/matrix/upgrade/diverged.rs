@@ -260,21 +260,45 @@ fn a_rollback_that_waits_only_for_a_sidecar_learns_what_that_has_missed() -> Res
     };
     let node = lab.nodes.iter().find(|node| node.site().is_ok_and(|site| is_untouched(site)));
     let node = node.context("no untouched replica")?;
+    let canary =
+        lab.sites().find(|site| site.port != master.port && !is_untouched(site)).context("no canary")?;
+    canary.block("start")?;
+    lab.command(&["rollback"])?;
+    lab.await_status("the canary is to start", |status| {
+        status["transaction"]["pending"][0]["step"] == "start"
+    })?;
+
+    // The steps end while this sidecar's last status report is still valid.
     node.sidecar.kill9()?;
     let (second, source) = (node.site()?, master.dial_address());
     make_second_master(second.connect()?, master.connect()?)?;
     command!("REPLICAOF", source.ip().to_string(), source.port()).exec(&mut second.connect()?)?;
     command!("CONFIG", "RESETSTAT").exec(&mut second.connect()?)?;
-    lab.await_status("the sidecar is missed", |status| {
-        status["nodes"].as_array().into_iter().flatten().any(|node| node["reachable"] == false)
-    })?;
-    lab.command(&["rollback", "--force"])?;
+    canary.unblock("start")?;
     await_condition("the rollback waits", || Ok(lab.command(&["status"])?.contains("[gate-node]")))?;
 
     node.restart_sidecar()?;
     lab.await_phase("rolled-back")?;
     let report = lab.command(&["report"])?;
     ensure!(report.contains("accepted as a second master"), "{report}");
+    Ok(())
+}
+
+#[test]
+fn a_brief_promotion_right_after_a_switchover_casts_doubt_on_the_rollback() -> Result<()> {
+    let lab = upgraded()?;
+    let master = lab.await_in_sync()?;
+    let second = lab.sites().find(|site| site.port != master.port).context("no replica")?;
+    let source = master.dial_address();
+    command!("SET", "rightful", 1).exec(&mut master.connect()?)?;
+    redis::pipe()
+        .add_command(command!("REPLICAOF", "NO", "ONE").clone())
+        .add_command(command!("SET", "stray", STRAY_VALUE).clone())
+        .add_command(command!("REPLICAOF", source.ip().to_string(), source.port()).clone())
+        .exec(&mut second.connect()?)?;
+    lab.await_in_sync()?;
+    let result = lab.command(&["rollback", "--wait"])?;
+    ensure!(result.contains("accepted as a second master"), "{result}");
     Ok(())
 }
 

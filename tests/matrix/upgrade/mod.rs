@@ -18,6 +18,7 @@ mod mixed;
 mod newer_content;
 mod samples;
 mod shards;
+mod short_log;
 mod stale;
 mod standby;
 mod takeover;

@@ -28,7 +28,7 @@ const REPEATED: usize = 3;
 #[derive(Default)]
 pub struct ForeignOrders {
     seen: Mutex<OrderCounts>,
-    /// Number of `REPLICAOF` commands that this sidecar has sent.
+    /// Number of `REPLICAOF` commands that this sidecar has sent to its own server.
     own: AtomicU64,
     /// Incremented at the start and end of each switchover, so it is odd while one is running. Switchovers send their own
     /// `REPLICAOF` commands.
@@ -104,9 +104,8 @@ impl ForeignOrders {
         self.own.fetch_add(1, Relaxed);
     }
 
-    /// Returns a number that changes with each of this sidecar's commands and switchovers.
-    pub fn own_activity(&self) -> u64 {
-        self.own.load(Relaxed).wrapping_add(self.switchovers.load(Relaxed))
+    pub fn own_count(&self) -> u64 {
+        self.own.load(Relaxed)
     }
 
     pub fn begin_switchover(&self) -> SwitchoverOrders<'_> {

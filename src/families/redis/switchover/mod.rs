@@ -288,6 +288,7 @@ impl Pair for StorePair<'_> {
         if self.postponement.is_some() {
             Postponement::begin(&mut demote);
         }
+        self.own.count_order();
         let answer = self.own.connection.ask_all_within(&demote, pause.begin_demotion()).await;
         let (before, after): (String, String) = answer.map_err(not_yet(&self.own.options))?;
         if !self.has_everything(&ReplicationPoint::between(&before.into(), &after.into())).await? {
@@ -314,6 +315,7 @@ impl Pair for StorePair<'_> {
 
     async fn follow(&mut self) -> Result<(), StepError> {
         self.disconnect_blocked(true).await;
+        self.own.count_order();
         let followed = self.own.connection.ask::<()>(&replicaof(&self.switchover.dial)).await;
         Ok(followed.map_err(not_yet(&self.own.options))?)
     }

@@ -88,6 +88,13 @@ impl<'a> RedisSession<'a> {
         }
     }
 
+    /// Has to precede each `REPLICAOF`.
+    pub(super) fn count_order(&self) {
+        if self.is_own {
+            self.shared.foreign_orders.count_own();
+        }
+    }
+
     fn refusal(&self, error: StoreError) -> DriverError {
         match error {
             StoreError::Redis(error) if error.code().is_some() => {
@@ -106,7 +113,7 @@ impl Session for RedisSession<'_> {
 
     async fn promote(&mut self) -> Result<(), DriverError> {
         self.end_postponement().await?;
-        self.shared.foreign_orders.count_own();
+        self.count_order();
         let promoted = self.connection.ask::<()>(redis::cmd("REPLICAOF").arg("NO").arg("ONE")).await;
         promoted.map_err(|error| self.refusal(error))
     }
@@ -123,7 +130,7 @@ impl Session for RedisSession<'_> {
             return Err(not_yet(&self.options)("the server is loading its data"));
         }
         self.end_postponement().await?;
-        self.shared.foreign_orders.count_own();
+        self.count_order();
         // The commands are counted after the demotion, so that no write is missed.
         let mut follow = redis::pipe();
         follow.add_command(replicaof(master)).ignore().cmd("INFO").arg("commandstats");

@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::Context;
 use async_trait::async_trait;
+use segue_api::data::LogMark;
 use segue_base::{net::is_own_ip, tls::TlsError};
 use segue_hosts::process::Process;
 use segue_store::{
@@ -32,10 +33,10 @@ pub const BARS: [(&str, &str); 2] = [("replica-priority", "0"), ("cluster-replic
 /// Number of full syncs in a row that bring no replica online, from which a master counts as unable to save.
 const FAILED_SYNCS_MAX: u64 = 3;
 
-/// Allows for a ping and the selection of a database, which a master sends to its replicas but doesn't log.
-const UNLOGGED_BYTES_MIN: u64 = 64;
-/// How many times more unlogged bytes than ever before a master may send between two readings.
-const UNLOGGED_GROWTH_MAX: u64 = 4;
+/// Number of readings of a log that are remembered. They have to reach back to its replicas' last polls.
+const LOG_MARKS_MAX: usize = 16;
+/// The fields of which a write changes at least one, even if a save has reset the count of changes.
+const WRITE_SIGNS: [&str; 3] = ["master_replid", "rdb_changes_since_last_save", "rdb_last_save_time"];
 
 const SAVE_POLL_PERIOD: Duration = Duration::from_millis(100);
 
@@ -50,10 +51,8 @@ pub struct PersistenceWatch {
     /// The number of full syncs when a replica last came online.
     full_syncs_before: u64,
     follows_unlogged_run: bool,
-    /// The offset and the number of logged bytes in the last reading of a master with a current log.
-    last_sizes: Option<(u64, u64)>,
-    /// The most by which the offset has outgrown the log between two readings, as with published messages.
-    unlogged_bytes_max: u64,
+    last_offset: u64,
+    write_signs: [String; WRITE_SIGNS.len()],
 }
 
 impl PersistenceWatch {
@@ -62,7 +61,7 @@ impl PersistenceWatch {
         let full_syncs = info.number("sync_full");
         let run_id = status.run_id.unwrap_or_default();
         if run_id != self.run_id {
-            let follows_unlogged_run = self.known.is_some_and(|known| !known.has_current_log);
+            let follows_unlogged_run = self.known.as_ref().is_some_and(|known| !known.has_current_log);
             *self = Self { run_id, full_syncs_before: full_syncs, follows_unlogged_run, ..Self::default() };
         }
         let online_replicas = info.replicas().iter().filter(|replica| replica.online).count();
@@ -79,13 +78,15 @@ impl PersistenceWatch {
         self.has_established_log = has_log && status.is_master;
         let down_for = info.get("master_link_down_since_seconds").and_then(|seconds| seconds.parse().ok());
         let has_current_log = has_log && info.get("aof_last_write_status") == Some("ok");
-        let log_reach = self.observe_log(info, has_current_log && status.is_master);
+        let log_marks = if has_current_log { self.marks_with(info, status.offset) } else { Vec::new() };
+        let written_until = self.observe_writes(info, status.offset);
         self.known = Some(LastKnown {
             keys: info.keys(),
             used_bytes: info.number("used_memory"),
             has_current_log,
             log_bytes: info.number("aof_current_size"),
-            log_reach,
+            log_marks,
+            written_until,
             follows_unlogged_run: self.follows_unlogged_run,
             unsaved_changes: info.number("rdb_changes_since_last_save"),
             fails_to_save: info.has_failed_save() && !info.is_set("rdb_bgsave_in_progress")
@@ -102,23 +103,34 @@ impl PersistenceWatch {
         });
     }
 
-    /// Returns [`LastKnown::log_reach`].
-    fn observe_log(&mut self, info: &Info, is_logging_master: bool) -> Option<u64> {
-        let last_sizes = self.last_sizes.take();
-        let offset = info.offset().filter(|_| is_logging_master)?;
+    /// Returns [`LastKnown::written_until`].
+    fn observe_writes(&mut self, info: &Info, offset: u64) -> u64 {
+        let signs = WRITE_SIGNS.map(|field| info.get(field).unwrap_or_default().to_owned());
+        let last_offset = std::mem::replace(&mut self.last_offset, offset);
+        // A full sync counts as no change, but begins the backlog anew.
+        let has_synced = offset < last_offset || info.number("repl_backlog_first_byte_offset") > last_offset;
+        let is_unchanged = signs == self.write_signs && !has_synced;
+        self.write_signs = signs;
+        let has_no_write =
+            |known: &&LastKnown| offset == last_offset || is_unchanged && known.keys == info.keys();
+        let earlier = self.known.as_ref().filter(has_no_write);
+        earlier.map_or(offset, |known| known.written_until)
+    }
+
+    /// Returns [`LastKnown::log_marks`] for a server with a current log.
+    fn marks_with(&self, info: &Info, offset: u64) -> Vec<LogMark> {
         // A slow disk postpones the writes to the log, but not the replies.
-        let buffered = info.number("aof_buffer_length");
-        let logged = info.number("aof_current_size").saturating_add(buffered);
-        self.last_sizes = Some((offset, logged));
-        // A rewrite shrinks the log.
-        if let Some((last_offset, last_logged)) = last_sizes.filter(|(_, last_logged)| *last_logged <= logged)
-        {
-            let unlogged = offset.saturating_sub(last_offset).saturating_sub(logged - last_logged);
-            self.unlogged_bytes_max = self.unlogged_bytes_max.max(unlogged);
+        let logged_bytes = info.number("aof_current_size").saturating_add(info.number("aof_buffer_length"));
+        let mut marks = self.known.as_ref().map(|known| known.log_marks.clone()).unwrap_or_default();
+        let is_rewritten = |last: &LogMark| {
+            last.logged_bytes > logged_bytes || last.offset >= offset && last.logged_bytes != logged_bytes
+        };
+        if marks.last().is_some_and(is_rewritten) {
+            marks.clear();
         }
-        let margin =
-            self.unlogged_bytes_max.saturating_mul(UNLOGGED_GROWTH_MAX).saturating_add(UNLOGGED_BYTES_MIN);
-        Some(offset.saturating_sub(buffered).saturating_add(margin))
+        marks.retain(|mark| mark.offset < offset);
+        marks.push(LogMark { offset, logged_bytes });
+        marks.split_off(marks.len().saturating_sub(LOG_MARKS_MAX))
     }
 }
 
@@ -132,7 +144,7 @@ impl FailureControl for RedisDriver {
     }
 
     fn last_known(&self) -> Option<LastKnown> {
-        self.persistence.lock().known
+        self.persistence.lock().known.clone()
     }
 
     async fn examine_files(&self, settings: &Settings) -> Result<StoredData, DriverError> {
@@ -278,19 +290,47 @@ mod tests {
         );
     }
 
+    fn sizes(offset: u64, bytes: u64, buffered: u64) -> String {
+        format!("master_repl_offset:{offset}\naof_current_size:{bytes}\naof_buffer_length:{buffered}\n{LOG}")
+    }
+
     #[test]
-    fn the_reach_of_a_log_allows_for_unlogged_traffic_but_not_for_buffered_writes() {
-        let sizes = |offset: u64, bytes: u64, buffered: u64| {
-            format!(
-                "master_repl_offset:{offset}\naof_current_size:{bytes}\naof_buffer_length:{buffered}\n{LOG}"
-            )
+    fn the_marks_of_a_log_include_its_buffer_and_begin_anew_with_a_rewrite() {
+        let marks = |next: &str| -> Vec<_> {
+            let known = known_after(&[&sizes(1000, 500, 0), next]);
+            known.log_marks.iter().map(|mark| (mark.offset, mark.logged_bytes)).collect()
         };
-        let reach = |next: &str| known_after(&[&sizes(1000, 500, 0), next]).log_reach;
-        assert_eq!(reach(&sizes(1300, 800, 0)), Some(1300 + UNLOGGED_BYTES_MIN));
-        assert_eq!(reach(&sizes(1300, 600, 200)), Some(1100 + UNLOGGED_BYTES_MIN));
-        assert_eq!(reach(&sizes(1300, 700, 0)), Some(1300 + 100 * UNLOGGED_GROWTH_MAX + UNLOGGED_BYTES_MIN));
-        assert_eq!(reach(&sizes(1300, 90, 0)), Some(1300 + UNLOGGED_BYTES_MIN), "it was rewritten");
-        assert_eq!(reach(""), None);
+        assert_eq!(marks(&sizes(1300, 600, 200)), [(1000, 500), (1300, 800)]);
+        assert_eq!(marks(&sizes(1000, 500, 0)), [(1000, 500)]);
+        assert_eq!(marks(&sizes(1300, 90, 0)), [(1300, 90)]);
+        assert_eq!(marks(""), []);
+    }
+
+    #[test]
+    fn only_the_latest_marks_are_remembered() {
+        let reports: Vec<_> = (0..=LOG_MARKS_MAX as u64).map(|offset| sizes(offset, 500, 0)).collect();
+        let marks = known_after(&reports.iter().map(String::as_str).collect::<Vec<_>>()).log_marks;
+        assert_eq!((marks.len(), marks[0].offset), (LOG_MARKS_MAX, 1));
+    }
+
+    #[test]
+    fn the_last_write_precedes_the_traffic_that_changes_no_data() {
+        let written_until = |fields: &str| {
+            known_after(&["master_repl_offset:100", &format!("master_repl_offset:300\n{fields}")])
+                .written_until
+        };
+        assert_eq!(written_until(""), 100);
+        for change in
+            ["rdb_changes_since_last_save:1", "rdb_last_save_time:9", "repl_backlog_first_byte_offset:101"]
+        {
+            assert_eq!(written_until(change), 300, "{change}");
+        }
+        let saved_later = [
+            "master_repl_offset:100",
+            "master_repl_offset:300",
+            "master_repl_offset:300\nrdb_last_save_time:9",
+        ];
+        assert_eq!(known_after(&saved_later).written_until, 100);
     }
 
     #[test]

@@ -102,7 +102,7 @@ impl HealthControl for RedisDriver {
     }
 
     fn own_role_orders(&self) -> u64 {
-        self.foreign_orders.own_activity()
+        self.foreign_orders.own_count()
     }
 
     fn end_of(&self, process: &ServerProcess, settings: &Settings) -> ProcessEnd {
