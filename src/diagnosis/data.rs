@@ -1,5 +1,7 @@
 //! States what a finished rollback has done to the data.
 
+use std::collections::BTreeSet;
+
 use segue_api::{
     assessment::{Answer, Topic},
     cause_code::CauseCode,
@@ -150,8 +152,10 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
             format!("the data of {nodes} may have been newer, and couldn't be kept"),
         ));
     }
-    if reasons.is_empty() && repairs.omissions.is_empty() && !repairs.kept_files.is_empty() {
-        let nodes = names(repairs.kept_files.keys());
+    // Files that were to be kept may have been replaced by a sync first.
+    let in_doubt: BTreeSet<_> = repairs.kept_files.keys().chain(&repairs.files_to_keep).collect();
+    if reasons.is_empty() && repairs.omissions.is_empty() && !in_doubt.is_empty() {
+        let nodes = names(in_doubt);
         reasons.push((
             DataLoss::Unknown,
             format!("{nodes} may have had writes that never reached the present master"),

@@ -147,7 +147,9 @@ fn rolled_back(status: &FullStatus, from: &str, other: Option<String>) -> Option
     let running = other.unwrap_or_else(|| format!("all nodes run {from} as before"));
     let addition = match client_impact::broken(status).map(|route| format!("when last probed, {route}")) {
         Some(route) => format!(", but {route}"),
-        None if result.loss == DataLoss::None => ", with the newest writes".to_owned(),
+        None if result.loss == DataLoss::None && result.restarted_on_log.is_empty() => {
+            ", with the newest writes".to_owned()
+        }
         None => String::new(),
     };
     let missed = missed_returns(status).map(|missed| format!(", but {missed}")).unwrap_or_default();

@@ -26,6 +26,9 @@ pub trait HealthControl: Send + Sync {
 
     /// Finds out how a process of the local server has ended, which had these `settings`.
     fn end_of(&self, process: &ServerProcess, settings: &Settings) -> ProcessEnd;
+
+    /// Returns whether the local server's last process, which has ended, is known to have served as a master without shutting down.
+    fn has_crashed_in_service(&self, settings: &Settings) -> bool;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

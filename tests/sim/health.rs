@@ -42,6 +42,11 @@ impl HealthControl for Handle {
         self.lock().servers[self.node].role_orders
     }
 
+    /// A simulated start fails before the server accepts any connection.
+    fn has_crashed_in_service(&self, _: &Settings) -> bool {
+        false
+    }
+
     /// In half of the runs, the sidecars can read their servers' logs.
     fn end_of(&self, _: &ServerProcess, _: &Settings) -> ProcessEnd {
         let world = self.lock();

@@ -16,9 +16,10 @@ use segue_consensus::{ConsensusStatus, StateMachine};
 use segue_core::PeerName;
 use segue_store::driver::Shard;
 use segue_upgrade::{
-    compat::{FormatRules, own_version},
+    compat::{FormatRules, own_version, wire},
     plan::Command,
-    state::{Entry, EntryResponse, NodeRecord, State},
+    rollback::{closing::Closing, outages::ServerReport, queries::RepairQueries},
+    state::{Entry, EntryResponse, NodeRecord, State, proposal::Proposal},
     status,
     steps::{Action, Generation, Outcome, Step, Timestamp},
     strategy::UpgradeStrategy,
@@ -241,6 +242,7 @@ impl Cluster {
                 self.lead(&mut observer, began + Duration::from_millis(self.cost.time_ms));
             }
             actions.iter().for_each(|action| self.perform(action));
+            self.confirm_checks();
             assert!(self.steps_done <= steps, "there are more steps than the status has announced");
             assert!(self.nodes.values().filter(|node| !node.running).count() <= BATCH);
         }
@@ -252,6 +254,17 @@ impl Cluster {
         assert_eq!(self.state.transaction.as_ref().unwrap().phase.label(), phase);
         assert!(self.nodes.values().all(|node| node.running && node.installed == generation));
         self.check_size();
+    }
+
+    /// Answers the request that precedes the end of a rollback.
+    fn confirm_checks(&mut self) {
+        let closing = self.state.running().and_then(|running| running.repairs()?.closing.clone());
+        let Some(Closing { began_at_ms, awaited, .. }) = closing else { return };
+        for node in awaited {
+            let report = ServerReport::Checked { closing_at_ms: began_at_ms, has_watched: true };
+            let proposal = Proposal::Server { transaction: 1, node, report };
+            self.agree(wire::encode(proposal, FormatRules::NEWEST, self.now).unwrap());
+        }
     }
 
     fn perform(&mut self, action: &Action) {

@@ -47,8 +47,8 @@ pub struct Missed {
 pub enum Period {
     /// The sidecar was down or frozen.
     Gap,
-    /// A step was restarting the server, or another node's switchover was holding it.
-    InFlux,
+    /// Another node's switchover was assigning the server its roles.
+    Held,
     Calm,
 }
 
@@ -114,7 +114,7 @@ impl BlindSpots {
                 self.missed.promotion |= !is_rightful_master && (has_signs_of_promotion || is_reset);
             }
             Period::Calm => self.missed.promotion |= !is_rightful_master && has_signs_of_promotion,
-            Period::InFlux => {}
+            Period::Held => {}
         }
     }
 }
@@ -138,8 +138,8 @@ mod tests {
     }
 
     #[test]
-    fn two_commands_may_have_been_a_promotion_unless_the_server_was_in_flux() {
-        for (period, expected) in [(Gap, PROMOTION), (Calm, PROMOTION), (InFlux, NOTHING)] {
+    fn two_commands_may_have_been_a_promotion_unless_the_server_was_held() {
+        for (period, expected) in [(Gap, PROMOTION), (Calm, PROMOTION), (Held, NOTHING)] {
             assert_eq!(missed([&replica("a", 5), &replica("a", 6)], period), NOTHING);
             assert_eq!(missed([&replica("a", 5), &replica("a", 7)], period), expected);
         }
@@ -171,7 +171,7 @@ mod tests {
         assert_eq!(missed([&second, &second], Calm), NOTHING);
         for next in [replica("a", 2), replica("b", 0)] {
             assert_eq!(missed([&second, &next], Calm), PROMOTION);
-            assert_eq!(missed([&second, &next], InFlux), NOTHING);
+            assert_eq!(missed([&second, &next], Held), NOTHING);
         }
     }
 

@@ -37,8 +37,8 @@ struct RoleWatch<'a> {
     continuity: Continuity,
     /// The driver's count of its own commands in the last round.
     own_orders: u64,
-    /// Whether a step or a switchover was working on the server in the last round.
-    was_in_flux: bool,
+    /// Whether a switchover was holding the server in the last round.
+    was_held: bool,
 }
 
 pub async fn run(node: &Node, mesh: &Mesh) {
@@ -53,7 +53,7 @@ pub async fn run(node: &Node, mesh: &Mesh) {
         saved,
         continuity: Continuity::default(),
         own_orders: 0,
-        was_in_flux: false,
+        was_held: false,
     };
     let mut states = mesh.states();
     while mesh.next_round(&mut states).await {
@@ -100,7 +100,7 @@ impl RoleWatch<'_> {
 
         let is_settled = |trace: &RoleTrace| {
             // Only the polls notice a master's restart while its sidecar is up.
-            let polled_run = node.sightings.lock().last.as_ref().and_then(|(own, _)| own.run_id.clone());
+            let polled_run = node.sightings.lock().last_run();
             trace.is_master == transaction.topology.is_master(&node.name)
                 && polled_run.as_ref() == Some(&trace.run)
         };
@@ -109,14 +109,13 @@ impl RoleWatch<'_> {
 
     fn observe(&mut self, transaction: &Transaction, trace: Option<&RoleTrace>, follows_gap: bool) {
         let name = &self.node.name;
-        // A hook may start the server as a master, and then demote it.
         let is_restarting = restarts_server(transaction, name);
-        let is_in_flux = is_restarting || transaction.is_held(name);
-        let was_in_flux = std::mem::replace(&mut self.was_in_flux, is_in_flux);
+        let is_held = transaction.is_held(name);
+        let was_held = std::mem::replace(&mut self.was_held, is_held);
         let period = if follows_gap {
             Period::Gap
-        } else if is_in_flux || was_in_flux {
-            Period::InFlux
+        } else if is_held || was_held {
+            Period::Held
         } else {
             Period::Calm
         };
@@ -125,7 +124,13 @@ impl RoleWatch<'_> {
             spots.expect_restart();
         }
         let Some(trace) = trace else { return };
-        spots.observe(trace, period, is_in_flux || transaction.topology.is_master(name));
+        // A hook may start the server as a master, and then demote it.
+        let has_started_as_master = is_restarting && trace.orders == 0;
+        spots.observe(
+            trace,
+            period,
+            is_held || has_started_as_master || transaction.topology.is_master(name),
+        );
         if !is_restarting {
             spots.end_restart();
         }

@@ -93,7 +93,7 @@ impl Failures {
                 FormatRules::of_upgrade(running).has(Feature::Repairs) && running.phase != Phase::Finalizing
             };
             let Some(transaction) = state.running().filter(is_open).filter(|_| mesh.is_current()) else {
-                node.sightings.lock().dismiss_restarts();
+                node.sightings.lock().unreported_restart = None;
                 continue;
             };
             let round = Round { failures: self, node, mesh, driver, upkeep, transaction };
@@ -360,7 +360,7 @@ impl Round<'_> {
 
 /// Reports a restart of the master that the polls have shown. Returns whether the mesh knows of all such restarts.
 pub(crate) async fn report_restart(node: &Node, mesh: &Mesh, transaction: &Transaction) -> bool {
-    let Some(restart) = node.sightings.lock().unreported_restart() else { return true };
+    let Some(restart) = node.sightings.lock().unreported_restart else { return true };
     let known = node.upkeep().and_then(|upkeep| upkeep.last_known());
     let has_log = known.is_some_and(|known| known.has_current_log && !known.follows_unlogged_run);
     let is_known = transaction.repairs().is_none_or(|repairs| {
@@ -370,7 +370,7 @@ pub(crate) async fn report_restart(node: &Node, mesh: &Mesh, transaction: &Trans
     let report = if has_log { ServerReport::RestartedOnLog } else { ServerReport::Restarted };
     let is_reported = is_known || report_server(node, mesh, transaction, report).await;
     if is_reported {
-        node.sightings.lock().reported_restart = Some(restart);
+        node.sightings.lock().unreported_restart.take_if(|latest| *latest == restart);
     }
     is_reported
 }

@@ -30,8 +30,10 @@ pub struct Sightings {
     pub served: Option<(u64, ServedHistory)>,
     /// The latest times at which the master has come back although no step had stopped it.
     restarts: VecDeque<Duration>,
-    /// The latest of those that needs no further report.
-    pub reported_restart: Option<Duration>,
+    /// When the master last turned out to have ended other than by a step, until the mesh knows of that.
+    pub unreported_restart: Option<Duration>,
+    /// The run ID of the last process that a step has stopped, or whose failure a revival has dealt with.
+    pub accounted_run: Option<String>,
 }
 
 /// What the agreed state says about the server.
@@ -72,11 +74,17 @@ impl Sightings {
         if let Some(master) = master.filter(|master| master.is_master && own.link_up) {
             self.followed = Some((now, master.run_id.clone()));
         }
+        let has_restarted = expected.is_master && self.is_other_process(own);
         if expected.is_restarting {
             self.restarts.clear();
-        } else if expected.is_master && self.is_other_process(own) {
+            // It serves before its stop and after its start, and may crash at those times too.
+            if has_restarted && was_leading && self.last_run() != self.accounted_run {
+                self.unreported_restart = Some(now);
+            }
+        } else if has_restarted {
             self.restarts.push_front(now);
             self.restarts.truncate(RESTARTS_MAX);
+            self.unreported_restart = Some(now);
         }
         self.last = Some((own.clone(), now));
     }
@@ -85,12 +93,8 @@ impl Sightings {
         self.last.as_ref().is_some_and(|(last, _)| last.run_id != own.run_id)
     }
 
-    pub fn unreported_restart(&self) -> Option<Duration> {
-        self.restarts.front().copied().filter(|at| Some(*at) > self.reported_restart)
-    }
-
-    pub fn dismiss_restarts(&mut self) {
-        self.reported_restart = self.restarts.front().copied();
+    pub fn last_run(&self) -> Option<String> {
+        self.last.as_ref().and_then(|(last, _)| last.run_id.clone())
     }
 
     pub fn keeps_restarting(&self, now: Duration) -> bool {
@@ -144,7 +148,17 @@ mod tests {
             Expectation { is_restarting: true, ..MASTER },
             Duration::ZERO,
         );
-        assert_eq!(sightings.unreported_restart(), None);
+        assert!(!sightings.keeps_restarting(Duration::ZERO));
+    }
+
+    #[test]
+    fn the_steps_account_only_for_the_end_of_the_process_that_they_have_stopped() {
+        let restarting = Expectation { is_restarting: true, ..MASTER };
+        let mut sightings = Sightings { accounted_run: Some("1".to_owned()), ..Sightings::default() };
+        for (run, is_reported) in [(1, false), (2, false), (3, true)] {
+            sightings.observe(Some(&master(run)), None, restarting, Duration::from_secs(run as u64));
+            assert_eq!(sightings.unreported_restart.is_some(), is_reported);
+        }
     }
 
     #[test]

@@ -38,6 +38,7 @@ impl StepContext<'_> {
     async fn try_stop(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let first_tried_at = *run.stop_tried_at.get_or_insert(self.node.clock.now());
         if let Some(revival) = self.transaction.revival_of(&self.node.name) {
+            self.account_for_last_run();
             return self.stop_for_revival(revival, run).await;
         }
         self.mesh.yield_leadership().await;
@@ -61,11 +62,18 @@ impl StepContext<'_> {
         }
     }
 
+    /// Keeps the server's next start from being reported as a crash, because the revival records what that has cost.
+    fn account_for_last_run(&self) {
+        let mut sightings = self.node.sightings.lock();
+        sightings.accounted_run = sightings.last_run();
+    }
+
     /// Stops the server. It was in service while the step `waited`, so the journal then gets the moment at which that ended.
     async fn run_stop_hook(&self, waited: Duration, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let began_at = self.node.clock.now();
         if run.silent_since.is_none() {
             self.steps.absence.begin(began_at);
+            self.node.sightings.lock().accounted_run.clone_from(&run.stopped_run);
         }
         self.run_stop(run).await?;
         if waited >= NOTICEABLE_WAIT && run.silent_since.is_none() {

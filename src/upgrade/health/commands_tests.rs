@@ -154,6 +154,12 @@ fn the_refused_writes_of_other_clients_do_not_hide_a_failing_script() {
 }
 
 #[test]
+fn refused_writes_from_before_the_upgrade_do_not_hide_a_failing_script() {
+    let mut server = Server::after(&[("EVAL", Ok, 100), ("EVAL", ReadOnly, 900)]);
+    assert_eq!(server.run(INTERVALS_MIN, &[("EVAL", ReadOnly, 90), ("EVAL", Fails("ERR"), 10)]), ["EVAL"]);
+}
+
+#[test]
 fn errors_that_any_old_server_had_are_no_finding() {
     let replica =
         Workload { is_master: false, ..totals_of(&[("GET", Rejected("NOPERM"), 50), ("SET", Moved, 900)]) };

@@ -51,15 +51,22 @@ pub enum Bound {
     MostFailures,
 }
 
+fn unexcused_errors(workload: &Workload) -> u64 {
+    workload.errors.values().copied().fold(0, u64::saturating_add)
+}
+
 /// Returns how often a script has failed with an error of its own, which other clients' excused errors therefore can't explain.
 fn own_errors(workload: &Workload, command: &CommandCounters) -> u64 {
     if !command.is_script {
         return 0;
     }
-    let unexcused = workload.errors.values().copied().fold(0, u64::saturating_add);
     let scripts = workload.commands.values().filter(|other| other.is_script);
     let of_other_scripts = scripts.map(|script| script.failed).fold(0, u64::saturating_add) - command.failed;
-    workload.script_errors.min(unexcused).saturating_sub(of_other_scripts).min(command.failed)
+    workload
+        .script_errors
+        .min(unexcused_errors(workload))
+        .saturating_sub(of_other_scripts)
+        .min(command.failed)
 }
 
 /// Returns the calls of each command that was used, without those whose errors are excused.
@@ -77,9 +84,13 @@ pub fn calls(workload: &Workload, bound: Bound) -> impl Iterator<Item = (&String
                     .saturating_sub(excused_failures.max(counters.passed_on))
                     .max(own_errors(workload, counters)),
             ),
-            Bound::MostFailures => {
-                (counters.rejected.min(all_rejected.saturating_sub(workload.excused)), counters.failed)
-            }
+            Bound::MostFailures => (
+                counters.rejected.min(all_rejected.saturating_sub(workload.excused)),
+                // Every real failure has an error that isn't excused.
+                counters
+                    .failed
+                    .min(unexcused_errors(workload).max(counters.failed.saturating_sub(counters.passed_on))),
+            ),
         };
         let count = counters.executed.saturating_add(rejected);
         (

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 /// The size of a master's ping. Every write is larger.
 const PING_BYTES: u64 = 14;
+/// The size of the selection of a database, which a log repeats once after a promotion or a rewrite.
+const SELECT_BYTES: u64 = 23;
 /// Allows for a ping, a request for acknowledgements and the like, even if the marks show none.
 const UNLOGGED_BYTES_MIN: u64 = 64;
 /// How many times more unlogged bytes than between any two marks a master may plausibly have sent since the last one.
@@ -65,7 +67,7 @@ impl LogIndex {
 
     /// Returns whether the log takes more bytes for a write than the replicas get, as with timestamps. Its size then proves nothing.
     fn outgrows_offset(&self) -> bool {
-        self.steps().any(|(sent, logged)| logged > sent)
+        self.steps().any(|(sent, logged)| logged > sent && logged - sent != SELECT_BYTES)
     }
 
     /// Returns the bytes that were sent and logged from each mark to the next.
@@ -115,6 +117,7 @@ pub(super) mod tests {
         let log = index(&[(700, 184), (1000, 500)], 816);
         assert!(log.includes(&end(1000, 0)) && !log.includes(&end(1300, 0)));
         assert!(!log.falls_short_of(&end(1300, 0)));
+        assert!(index(&[(700, 200 - SELECT_BYTES), (1000, 500)], 800).includes(&end(1300, 0)));
     }
 
     #[test]

@@ -106,10 +106,24 @@ impl HealthControl for RedisDriver {
     }
 
     fn end_of(&self, process: &ServerProcess, settings: &Settings) -> ProcessEnd {
-        let log = settings.get("dir").zip(settings.get("logfile"));
-        let log = log.and_then(|(dir, file)| end_of_log(&path_of(dir).join(path_of(file))));
-        log.map_or(ProcessEnd::Unknown, |log| end_in(&log, process.pid))
+        read_log(settings).map_or(ProcessEnd::Unknown, |log| end_in(&log, process.pid))
     }
+
+    fn has_crashed_in_service(&self, settings: &Settings) -> bool {
+        read_log(settings).is_some_and(|log| ends_in_service(&log))
+    }
+}
+
+fn read_log(settings: &Settings) -> Option<String> {
+    let (dir, file) = settings.get("dir").zip(settings.get("logfile"))?;
+    end_of_log(&path_of(dir).join(path_of(file)))
+}
+
+/// Returns whether the last process in a log to accept connections did so as a master, and has crashed.
+fn ends_in_service(log: &str) -> bool {
+    let pid_in = |line: &str| line.split_once(":M ")?.0.parse().ok();
+    let last_pid = log.lines().rfind(|line| line.contains("Ready to accept connections")).and_then(pid_in);
+    last_pid.is_some_and(|pid| end_in(log, pid) != ProcessEnd::ShutDown)
 }
 
 pub fn process(info: &Info) -> Option<ServerProcess> {
@@ -290,6 +304,7 @@ mod tests {
         assert_eq!(end_in(log, 71), ProcessEnd::Crashed { signal: None });
         assert_eq!(end_in(log, 72), ProcessEnd::Crashed { signal: Some(11) });
         assert_eq!(end_in(log, 73), ProcessEnd::Unknown, "the log was rotated");
+        assert!(ends_in_service(log) && !ends_in_service(&log.replace("71:M", "71:S")));
     }
 
     proptest! {

@@ -28,8 +28,9 @@ const FROM: &str = "redis-7.0";
 const TO: &str = "redis-8.0";
 /// Duration of each fault. It exceeds both `pause_time_max` and the time that Sentinel or a cluster needs to fail over.
 const FAULT_TIME: Duration = Duration::from_secs(12);
-/// Time by which the longest pause in the status may exceed the one that clients saw.
-const OVERSTATED_TIME_MAX: Duration = Duration::from_secs(2);
+/// Time by which the longest pause in the status may exceed the one that clients saw. They write to every server, whereas a probe
+/// waits 2 s for a master whose frozen sidecar hasn't ended the pause, and then has to connect to the next one.
+const OVERSTATED_TIME_MAX: Duration = Duration::from_secs(3);
 /// How long a link holds its clients for a notice that doesn't come, if the switchover hasn't demoted the master yet: the default
 /// `pause_time_max`, plus 3 s.
 const LINK_HOLD_TIME: Duration = Duration::from_secs(8);
