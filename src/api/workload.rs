@@ -22,6 +22,8 @@ pub struct Workload {
     pub excused: u64,
     /// Number of errors that no call other than a script's accounts for.
     pub script_errors: u64,
+    /// Number of the `errors` whose codes a script could have returned.
+    pub script_errors_max: u64,
     pub keys: u64,
     /// The memory that those take.
     pub data_bytes: u64,

@@ -53,6 +53,7 @@ fn count(totals: &mut Workload, traffic: Traffic<'_>) {
         totals.excused += if matches!(reply, Moved | ReadOnly | Refused) { times } else { 0 };
         if let Some(code) = code {
             *totals.errors.entry(code.to_owned()).or_default() += times;
+            totals.script_errors_max += if code == "EXECABORT" { 0 } else { times };
         }
     }
 }
@@ -155,7 +156,8 @@ fn the_refused_writes_of_other_clients_do_not_hide_a_failing_script() {
 
 #[test]
 fn refused_writes_from_before_the_upgrade_do_not_hide_a_failing_script() {
-    let mut server = Server::after(&[("EVAL", Ok, 100), ("EVAL", ReadOnly, 900)]);
+    let mut server =
+        Server::after(&[("EVAL", Ok, 100), ("EVAL", ReadOnly, 900), ("EXEC", Fails("EXECABORT"), 900)]);
     assert_eq!(server.run(INTERVALS_MIN, &[("EVAL", ReadOnly, 90), ("EVAL", Fails("ERR"), 10)]), ["EVAL"]);
 }
 

@@ -37,6 +37,7 @@ pub fn between(earlier: &Workload, later: &Workload) -> Option<Workload> {
         errors: later.errors.iter().map(added_errors).collect(),
         excused: later.excused.saturating_sub(earlier.excused),
         script_errors: later.script_errors.saturating_sub(earlier.script_errors),
+        script_errors_max: later.script_errors_max.saturating_sub(earlier.script_errors_max),
         evictions: later.evictions.saturating_sub(earlier.evictions),
         ..*later
     })
@@ -51,8 +52,13 @@ pub enum Bound {
     MostFailures,
 }
 
-fn unexcused_errors(workload: &Workload) -> u64 {
-    workload.errors.values().copied().fold(0, u64::saturating_add)
+/// Returns how often a command may have failed other than by passing on an excused error.
+fn most_failures(workload: &Workload, command: &CommandCounters) -> u64 {
+    if !command.is_script {
+        return command.failed;
+    }
+    let unexplained = command.failed.saturating_sub(command.passed_on);
+    workload.script_errors_max.clamp(unexplained, command.failed)
 }
 
 /// Returns how often a script has failed with an error of its own, which other clients' excused errors therefore can't explain.
@@ -64,7 +70,7 @@ fn own_errors(workload: &Workload, command: &CommandCounters) -> u64 {
     let of_other_scripts = scripts.map(|script| script.failed).fold(0, u64::saturating_add) - command.failed;
     workload
         .script_errors
-        .min(unexcused_errors(workload))
+        .min(workload.script_errors_max)
         .saturating_sub(of_other_scripts)
         .min(command.failed)
 }
@@ -86,10 +92,7 @@ pub fn calls(workload: &Workload, bound: Bound) -> impl Iterator<Item = (&String
             ),
             Bound::MostFailures => (
                 counters.rejected.min(all_rejected.saturating_sub(workload.excused)),
-                // Every real failure has an error that isn't excused.
-                counters
-                    .failed
-                    .min(unexcused_errors(workload).max(counters.failed.saturating_sub(counters.passed_on))),
+                most_failures(workload, counters),
             ),
         };
         let count = counters.executed.saturating_add(rejected);

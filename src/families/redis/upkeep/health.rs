@@ -142,6 +142,8 @@ pub fn workload(info: &Info) -> Workload {
         *sum = sum.saturating_add(field(fields, "count"));
     }
     let missing_scripts = errors.get("NOSCRIPT").copied().unwrap_or_default();
+    let of_scripts = errors.iter().filter(|(code, _)| *code != "EXECABORT");
+    let script_errors_max = of_scripts.map(|(_, count)| *count).fold(0, u64::saturating_add);
     let refused_script_writes = refused_script_writes(info);
 
     let mut commands = BTreeMap::<_, CommandCounters>::new();
@@ -178,6 +180,7 @@ pub fn workload(info: &Info) -> Workload {
         errors,
         excused,
         script_errors: script_errors(info),
+        script_errors_max,
         keys: info.keys(),
         data_bytes: assess::usage(info).data_bytes.saturating_sub(info.number("used_memory_startup")),
         evictions: info.number("evicted_keys"),
@@ -263,7 +266,7 @@ mod tests {
         };
         assert_eq!(found.commands, [("EVALSHA".to_owned(), evalsha), ("XGROUP".to_owned(), xgroup)].into());
         assert_eq!(found.errors, [("BUSYGROUP".to_owned(), 3), ("NOSCRIPT".to_owned(), 6)].into());
-        assert_eq!((found.excused, found.counts_failures), (7, true));
+        assert_eq!((found.excused, found.script_errors_max, found.counts_failures), (7, 9, true));
     }
 
     #[test]
