@@ -87,7 +87,7 @@ impl Assessor<'_> {
         let shard = topology.shard_of(&self.node.name);
         evidence.may_have_newer_content &=
             inquiry.readers.iter().all(|reader| topology.shard_of(reader) != shard);
-        evidence.build_problem = self.obstacle_to_restart().await;
+        evidence.build_problem = self.lasting_obstacle(&evidence.signs).await;
         evidence.content = None;
         evidence.unweighed = None;
         evidence.need = self.need_of_old_replica(&evidence.signs.usage).await.or(evidence.need);
@@ -108,6 +108,14 @@ impl Assessor<'_> {
             }
         }
         self.propose(Some(inquiry.number), evidence).await;
+    }
+
+    /// Returns the obstacle, unless the process that had these counters has failed during the check. That says nothing about the
+    /// old release, and is a reason for a rollback rather than against one.
+    async fn lasting_obstacle(&self, before: &Counters) -> Option<String> {
+        let obstacle = self.obstacle_to_restart().await?;
+        let after = self.counters(Generation::Old).await?;
+        (after.run == before.run).then_some(obstacle)
     }
 
     /// Returns why this node couldn't be restarted with the old release.

@@ -9,6 +9,7 @@ mod followers;
 mod foreign;
 pub mod harm;
 mod hooks;
+mod interrupted_assessment;
 pub mod lab;
 mod large_etcd;
 mod leave;
