@@ -19,6 +19,8 @@ pub struct BlindSpots {
     /// Whether the last reading was of a second master.
     was_stray: bool,
     own_restart: OwnRestart,
+    /// Whether the master has restarted, which the polls report unless a gap intervenes.
+    is_restart_pending: bool,
     /// Number of this sidecar's commands that no reading has shown yet.
     own_orders: u64,
     /// What has yet to be reported.
@@ -81,6 +83,11 @@ impl BlindSpots {
         self.own_restart = OwnRestart::None;
     }
 
+    /// Notes that the mesh knows of every restart up to the last reading.
+    pub const fn confirm_restarts(&mut self) {
+        self.is_restart_pending = false;
+    }
+
     /// Notes that this sidecar has sent the server further commands that assign a role, or is about to.
     pub const fn expect_orders(&mut self, count: u64) {
         self.own_orders = self.own_orders.saturating_add(count);
@@ -108,9 +115,12 @@ impl BlindSpots {
         let promotions = u64::from(trace.is_master && !last.is_master);
         let has_signs_of_promotion = has_ended_stray || orders - own_orders >= ROUND_TRIP_ORDERS + promotions;
         let is_rightful_master = last.is_master && !was_stray && trace.is_master;
+        // In a gap, a master may also have crashed just before or after the restart by its own steps.
+        self.is_restart_pending |= has_restarted && is_rightful_master;
         match period {
             Period::Gap => {
                 self.missed.restart |= has_restarted && !is_own_restart;
+                self.missed.restart |= std::mem::take(&mut self.is_restart_pending);
                 self.missed.promotion |= !is_rightful_master && (has_signs_of_promotion || is_reset);
             }
             Period::Calm => self.missed.promotion |= !is_rightful_master && has_signs_of_promotion,
@@ -191,6 +201,22 @@ mod tests {
         for (run, expected) in [("b", NOTHING), ("c", RESTART)] {
             spots.expect_restart();
             spots.observe(&replica(run, 0), Gap, false);
+            assert_eq!(spots.missed, expected);
+        }
+    }
+
+    #[test]
+    fn a_master_s_restart_is_missed_unless_it_was_confirmed_before_a_gap() {
+        let master = |run| RoleTrace { is_master: true, ..replica(run, 0) };
+        for (is_confirmed, expected) in [(true, NOTHING), (false, RESTART)] {
+            let mut spots = BlindSpots::default();
+            spots.observe(&master("a"), Calm, true);
+            spots.expect_restart();
+            spots.observe(&master("b"), Calm, true);
+            if is_confirmed {
+                spots.confirm_restarts();
+            }
+            spots.observe(&master("b"), Gap, true);
             assert_eq!(spots.missed, expected);
         }
     }

@@ -96,7 +96,6 @@ impl RoleWatch<'_> {
             return false;
         }
         self.record.spots.missed = Missed::default();
-        self.save();
 
         let is_settled = |trace: &RoleTrace| {
             // Only the polls notice a master's restart while its sidecar is up.
@@ -104,7 +103,13 @@ impl RoleWatch<'_> {
             trace.is_master == transaction.topology.is_master(&node.name)
                 && polled_run.as_ref() == Some(&trace.run)
         };
-        trace.as_ref().is_some_and(is_settled) && report_restart(node, mesh, transaction).await
+        let is_checked =
+            trace.as_ref().is_some_and(is_settled) && report_restart(node, mesh, transaction).await;
+        if is_checked {
+            self.record.spots.confirm_restarts();
+        }
+        self.save();
+        is_checked
     }
 
     fn observe(&mut self, transaction: &Transaction, trace: Option<&RoleTrace>, follows_gap: bool) {

@@ -54,9 +54,11 @@ impl Transaction {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::Event;
-    use crate::rollback::{
-        consent::tests::upgraded, outages::ServerReport, queries::RepairQueries, repairs::Repairs,
+    use crate::{
+        plan::Event,
+        rollback::{
+            consent::tests::upgraded, outages::ServerReport, queries::RepairQueries, repairs::Repairs,
+        },
     };
 
     const BEGIN: Timestamp = Timestamp(1000);
