@@ -42,6 +42,11 @@ fn await_failure(site: &Site) -> Result<()> {
     })
 }
 
+/// Unlike [`Site::upgrade`], this doesn't wait for the nodes to be in sync, which a dead master's aren't.
+fn roll_back(site: &Site, options: &str) -> Result<String> {
+    site.segue(0, &format!("upgrade rollback{options} --wait --timeout 3m"))
+}
+
 fn holds_last_value(directory: &Path) -> Result<bool> {
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
@@ -75,9 +80,9 @@ fn a_write_that_only_the_replicas_have_is_served_or_kept() -> Result<()> {
         await_failure(&site)?;
 
         // Consent is needed if a poll has happened to see that the log was off.
-        if let Err(refusal) = site.upgrade("rollback") {
+        if let Err(refusal) = roll_back(&site, "") {
             ensure!(refusal.to_string().contains("--accept-losses"), "{refusal}");
-            site.upgrade("rollback --accept-losses")?;
+            roll_back(&site, " --accept-losses")?;
         }
         let result = site.status()?["data"].take();
         let kept = result["kept_files"].as_object().context("no result")?;
@@ -99,7 +104,7 @@ fn published_messages_after_the_last_write_cast_no_doubt_on_the_log() -> Result<
     failing.crash()?;
     await_failure(&site)?;
 
-    let result = site.upgrade("rollback")?;
+    let result = roll_back(&site, "")?;
     ensure!(result.contains("Nothing was lost.") && result.contains("had not yet logged"), "{result}");
     Ok(())
 }
