@@ -102,7 +102,8 @@ fn published_messages_after_the_last_write_cast_no_doubt_on_the_log() -> Result<
     command!("PUBLISH", "news", "x".repeat(100_000)).exec(&mut client)?;
     command!("WAIT", 2, 0).exec(&mut client)?;
     failing.crash()?;
-    await_failure(&site)?;
+    // The assessment has a replica save, which looks like a write if no poll lies between that and the message.
+    sleep(POLLS_TIME);
 
     let result = roll_back(&site, "")?;
     ensure!(result.contains("Nothing was lost.") && result.contains("had not yet logged"), "{result}");
