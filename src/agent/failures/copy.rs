@@ -107,11 +107,7 @@ impl Round<'_> {
         Some(DataCopy {
             source: CopySource::Memory,
             position: has_position.then(|| (own.replication_id.clone(), own.offset)),
-            last_write: Some(LastWrite {
-                history: own.replication_id.clone(),
-                offset: known.written_until,
-                later_bytes: 0,
-            }),
+            last_write: Some(LastWrite { history: own.replication_id.clone(), offset: known.written_until }),
             written_at_ms,
             complete_until_ms: in_sync_at_ms.min(written_at_ms),
             is_current: known.has_current_log,
@@ -159,11 +155,7 @@ impl Round<'_> {
                 let saved_at_ms = self.ms_before(age);
                 DataCopy {
                     source: CopySource::Snapshot,
-                    last_write: position.clone().map(|(history, offset)| LastWrite {
-                        history,
-                        offset,
-                        later_bytes: 0,
-                    }),
+                    last_write: position.clone().map(|(history, offset)| LastWrite { history, offset }),
                     position,
                     written_at_ms: Some(saved_at_ms),
                     complete_until_ms: in_sync_at_ms.min(Some(saved_at_ms)),
@@ -206,10 +198,10 @@ impl Round<'_> {
     }
 }
 
-/// Returns where the writes end in the log of a server that was last seen with this `status`. The log now has `bytes`.
+/// Returns where the writes end in the log of a server that was last seen with this `status`, unless its `bytes` have grown since.
 fn end_of_log(status: &StoreStatus, known: &LastKnown, bytes: u64) -> Option<LastWrite> {
-    let later_bytes = bytes.saturating_sub(known.log_marks.last()?.logged_bytes);
-    Some(LastWrite { history: status.replication_id.clone(), offset: known.written_until, later_bytes })
+    let is_unchanged = bytes <= known.log_marks.last()?.logged_bytes;
+    is_unchanged.then(|| LastWrite { history: status.replication_id.clone(), offset: known.written_until })
 }
 
 /// Returns the number of changes that a snapshot is known to lack. The server may have saved again since it was last seen.

@@ -152,11 +152,9 @@ fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
     (!others.any(|(_, other)| may_have_led(other) || is_beyond_log(other, own))).then_some(own)
 }
 
-/// Returns whether `copy` has evidently got more from its master than that has logged. The growth of a replica's own log doesn't
-/// show that, because it may be due to a rewrite.
+/// Returns whether `copy` has evidently got more from its master than that has logged.
 fn is_beyond_log(copy: &DataCopy, log: &DataCopy) -> bool {
-    let end = copy.last_write.as_ref().filter(|end| end.later_bytes == 0);
-    log.log_index.as_ref().zip(end).is_some_and(|(index, end)| index.falls_short_of(end))
+    log.log_index.as_ref().zip(copy.last_write.as_ref()).is_some_and(|(index, end)| index.falls_short_of(end))
 }
 
 /// Returns the nodes that may have received writes which the master's chosen log lacks. That is too unlikely to hold up the

@@ -217,7 +217,7 @@ fn a_master_s_log_is_not_complete_if_a_replica_has_got_more_than_its_size_accoun
     let replica = |offset| DataCopy {
         written_at_ms: at_ms,
         complete_until_ms: at_ms,
-        last_write: Some(end(offset, 0)),
+        last_write: Some(end(offset)),
         ..memory(offset)
     };
     let own = DataCopy { log_index: Some(index(&[(9, 9)], 9)), ..log(FAILED_AT_S) };
@@ -228,16 +228,15 @@ fn a_master_s_log_is_not_complete_if_a_replica_has_got_more_than_its_size_accoun
 #[test]
 fn a_copy_is_unaccounted_for_unless_its_offset_or_its_age_shows_that_the_chosen_log_includes_it() {
     let own = DataCopy { log_index: Some(index(&[(9, 9)], 9)), ..log(FAILED_AT_S) };
-    let replica =
-        |offset, later_bytes| DataCopy { last_write: Some(end(offset, later_bytes)), ..log(FAILED_AT_S) };
+    let replica = |offset| DataCopy { last_write: Some(end(offset)), ..log(FAILED_AT_S) };
     let doubts = |others: &[DataCopy]| {
         let revival = revival(&[std::slice::from_ref(&own), others].concat());
         let chosen = select(&revival, &shard(), &KeptFiles::new()).chosen.unwrap();
         assert_eq!(chosen.assurance, Assurance::Complete);
         format!("{:?}", unaccounted(&revival, &shard(), &chosen))
     };
-    assert_eq!(doubts(&[replica(9, 0), log(FAILED_AT_S - 5)]), "[]");
-    assert_eq!(doubts(&[replica(39, 0), replica(9, 900)]), r#"["n2", "n3"]"#);
+    assert_eq!(doubts(&[replica(9), log(FAILED_AT_S - 5)]), "[]");
+    assert_eq!(doubts(&[replica(10), log(FAILED_AT_S)]), r#"["n2", "n3"]"#);
     assert_eq!(doubts(&[log(FAILED_AT_S)]), r#"["n2", "n3"]"#);
 }
 

@@ -2,14 +2,11 @@
 //!
 //! The files may lack the master's last writes: it postpones them while its disk is busy, and the log may have been turned off since
 //! the last poll. They record no offset either, and the offset also counts pings and published messages, which aren't logged.
+//! The log, for its part, grows by timestamps and rewrites, so only a reading of the running server proves what it includes.
 
 use segue_api::data::LogMark;
 use serde::{Deserialize, Serialize};
 
-/// The size of a master's ping. Every write is larger.
-const PING_BYTES: u64 = 14;
-/// The size of the selection of a database, which a log repeats once after a promotion or a rewrite.
-const SELECT_BYTES: u64 = 23;
 /// Allows for a ping, a request for acknowledgements and the like, even if the marks show none.
 const UNLOGGED_BYTES_MIN: u64 = 64;
 /// How many times more unlogged bytes than between any two marks a master may plausibly have sent since the last one.
@@ -31,20 +28,15 @@ pub struct LogIndex {
 pub struct LastWrite {
     /// The replication ID.
     pub history: String,
-    /// It had no write beyond this offset when it was last seen.
+    /// It has no write beyond this offset.
     pub offset: u64,
-    /// What it has appended to its own log since then.
-    pub later_bytes: u64,
 }
 
 impl LogIndex {
     /// Returns whether the log is proven to have every write up to `end`.
     pub(super) fn includes(&self, end: &LastWrite) -> bool {
         let is_marked = |mark: &LogMark| end.offset <= mark.offset && mark.logged_bytes <= self.bytes;
-        let precedes_mark =
-            end.history == self.history && end.later_bytes == 0 && self.marks.iter().any(is_marked);
-        precedes_mark
-            || !self.outgrows_offset() && self.shortfall(end).is_some_and(|bytes| bytes <= PING_BYTES)
+        end.history == self.history && self.marks.iter().any(is_marked)
     }
 
     /// Returns whether the log is too short for `end` by more than the master's unlogged traffic would explain.
@@ -55,19 +47,12 @@ impl LogIndex {
         self.shortfall(end).is_some_and(|bytes| bytes > margin)
     }
 
-    /// Returns the most that the log can lack up to `end`, or `None` if they can't be compared.
+    /// Estimates what the log lacks up to `end`, or returns `None` if they can't be compared.
     fn shortfall(&self, end: &LastWrite) -> Option<u64> {
-        let needed_from = |mark: &LogMark| {
-            let since_mark = end.offset.saturating_sub(mark.offset).saturating_add(end.later_bytes);
-            mark.logged_bytes.saturating_add(since_mark)
-        };
+        let needed_from =
+            |mark: &LogMark| mark.logged_bytes.saturating_add(end.offset.saturating_sub(mark.offset));
         let needed = self.marks.iter().map(needed_from).min().filter(|_| end.history == self.history)?;
         Some(needed.saturating_sub(self.bytes))
-    }
-
-    /// Returns whether the log takes more bytes for a write than the replicas get, as with timestamps. Its size then proves nothing.
-    fn outgrows_offset(&self) -> bool {
-        self.steps().any(|(sent, logged)| logged > sent && logged - sent != SELECT_BYTES)
     }
 
     /// Returns the bytes that were sent and logged from each mark to the next.
@@ -89,63 +74,46 @@ pub(super) mod tests {
         LogIndex { history: "history".to_owned(), marks, bytes }
     }
 
-    pub fn end(offset: u64, later_bytes: u64) -> LastWrite {
-        LastWrite { history: "history".to_owned(), offset, later_bytes }
+    pub fn end(offset: u64) -> LastWrite {
+        LastWrite { history: "history".to_owned(), offset }
     }
 
     #[test]
-    fn only_a_ping_may_be_missing_from_a_log_that_includes_a_replica() {
-        let log = index(&[(1000, 500)], 800);
-        assert!(log.includes(&end(1300 + PING_BYTES, 0)) && !log.includes(&end(1301 + PING_BYTES, 0)));
-        assert!(log.includes(&end(1100, 200)) && !log.includes(&end(1100, 220)));
-        assert!(!log.includes(&LastWrite { history: "other".to_owned(), ..end(0, 0) }));
-    }
-
-    #[test]
-    fn a_replica_s_log_is_compared_from_the_mark_before_its_last_poll() {
-        let log = index(&[(700, 200), (1000, 500)], 800);
-        assert!(log.includes(&end(800, 500)) && !log.includes(&end(800, 520)));
+    fn a_log_includes_only_what_precedes_a_mark_however_much_it_has_grown_since() {
+        let log = index(&[(1000, 500)], 9000);
+        assert!(log.includes(&end(1000)) && !log.includes(&end(1001)));
+        assert!(!log.includes(&LastWrite { history: "other".to_owned(), offset: 0 }));
     }
 
     #[test]
     fn writes_that_never_left_the_buffer_are_missing() {
-        assert!(!index(&[(1000, 500)], 480).includes(&end(1000, 0)));
-    }
-
-    #[test]
-    fn the_growth_of_a_log_with_timestamps_proves_nothing() {
-        let log = index(&[(700, 184), (1000, 500)], 816);
-        assert!(log.includes(&end(1000, 0)) && !log.includes(&end(1300, 0)));
-        assert!(!log.falls_short_of(&end(1300, 0)));
-        assert!(index(&[(700, 200 - SELECT_BYTES), (1000, 500)], 800).includes(&end(1300, 0)));
+        assert!(!index(&[(1000, 500)], 480).includes(&end(1000)));
     }
 
     #[test]
     fn a_log_falls_short_only_beyond_the_recent_unlogged_traffic() {
         let log = index(&[(700, 300), (1000, 500)], 500);
         let limit = 1000 + 100 * UNLOGGED_GROWTH_MAX + UNLOGGED_BYTES_MIN;
-        assert!(!log.falls_short_of(&end(limit, 0)) && log.falls_short_of(&end(limit + 1, 0)));
+        assert!(!log.falls_short_of(&end(limit)) && log.falls_short_of(&end(limit + 1)));
     }
 
     proptest! {
-        /// Each command of the stream has a size, is logged or not, and may be followed by a poll of the master.
+        /// Each command of the stream has a size, may be logged with any other size, and may be followed by a poll of the master.
         #[test]
         fn a_log_never_includes_a_write_that_it_lacks(
-            stream in prop::collection::vec((PING_BYTES + 1..200, any::<bool>(), any::<bool>()), 1..30),
-            cuts in any::<[prop::sample::Index; 3]>(),
+            stream in prop::collection::vec((1..200_u64, prop::option::of(1..400_u64), any::<bool>()), 1..30),
+            cuts in any::<[prop::sample::Index; 2]>(),
         ) {
             let mut ends = vec![(0, 0)];
             let mut marks = ends.clone();
-            for &(bytes, is_logged, is_polled) in &stream {
+            for &(sent_bytes, logged_bytes, is_polled) in &stream {
                 let (offset, logged) = ends[ends.len() - 1];
-                let next = (offset + bytes, logged + if is_logged { bytes } else { 0 });
+                let next = (offset + sent_bytes, logged + logged_bytes.unwrap_or_default());
                 ends.push(next);
                 marks.extend(is_polled.then_some(next));
             }
-            let [(_, on_disk), first, second] = cuts.map(|cut| *cut.get(&ends));
-            let ((seen_offset, seen_logged), (_, received)) = (first.min(second), first.max(second));
-            let is_included = index(&marks, on_disk).includes(&end(seen_offset, received - seen_logged));
-            prop_assert!(!is_included || received <= on_disk);
+            let [(_, on_disk), (offset, received)] = cuts.map(|cut| *cut.get(&ends));
+            prop_assert!(!index(&marks, on_disk).includes(&end(offset)) || received <= on_disk);
         }
     }
 }

@@ -36,7 +36,8 @@ const FAILED_SYNCS_MAX: u64 = 3;
 /// Number of readings of a log that are remembered. They have to reach back to its replicas' last polls.
 const LOG_MARKS_MAX: usize = 16;
 /// The fields of which a write changes at least one, even if a save has reset the count of changes.
-const WRITE_SIGNS: [&str; 3] = ["master_replid", "rdb_changes_since_last_save", "rdb_last_save_time"];
+const WRITE_SIGNS: [&str; 4] =
+    ["master_replid", "rdb_changes_since_last_save", "rdb_last_save_time", "rdb_saves"];
 
 const SAVE_POLL_PERIOD: Duration = Duration::from_millis(100);
 
@@ -320,9 +321,12 @@ mod tests {
                 .written_until
         };
         assert_eq!(written_until(""), 100);
-        for change in
-            ["rdb_changes_since_last_save:1", "rdb_last_save_time:9", "repl_backlog_first_byte_offset:101"]
-        {
+        for change in [
+            "rdb_changes_since_last_save:1",
+            "rdb_last_save_time:9",
+            "rdb_saves:1",
+            "repl_backlog_first_byte_offset:101",
+        ] {
             assert_eq!(written_until(change), 300, "{change}");
         }
         let saved_later = [
