@@ -16,7 +16,7 @@ pub struct DataResult {
     pub kept_files: BTreeMap<PeerName, BTreeSet<String>>,
     /// Whether the sidecars have watched for restarts of the masters. Older ones don't, nor does `driver = "exec"`.
     pub is_watched: bool,
-    /// The masters that have failed, and have restarted from their append-only files. A write that had not reached those isn't covered.
+    /// The masters that have failed, and that the rollback has restarted from their append-only files. A write that had not reached those isn't covered.
     pub restarted_on_log: BTreeSet<PeerName>,
 }
 

@@ -125,8 +125,10 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
     let mut reasons: Vec<_> = repairs.revived.values().filter_map(of_revived).collect();
     if !repairs.restarted_masters.is_empty() {
         let masters = names(&repairs.restarted_masters);
-        reasons
-            .push((DataLoss::Unknown, format!("{masters} restarted as master without an append-only file")));
+        reasons.push((
+            DataLoss::Unknown,
+            format!("{masters} restarted as master, which may have lost the last writes"),
+        ));
     }
     if !repairs.second_masters.is_empty() {
         let nodes = names(&repairs.second_masters);

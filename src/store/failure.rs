@@ -74,8 +74,6 @@ pub struct LastKnown {
     pub log_marks: Vec<LogMark>,
     /// The server had no write beyond this offset. Pings and published messages may have advanced its offset further.
     pub written_until: u64,
-    /// Whether the server's previous process had no current log when it was last seen.
-    pub follows_unlogged_run: bool,
     /// Number of changes since its last snapshot.
     pub unsaved_changes: u64,
     /// Whether its saves or its replicas' full syncs keep failing.

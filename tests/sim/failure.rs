@@ -58,7 +58,6 @@ impl World {
             // A simulated log has no size, and never lacks a write.
             log_marks: vec![LogMark { offset: u64::MAX, logged_bytes: 0 }],
             written_until: server.data.offset,
-            follows_unlogged_run: false,
             unsaved_changes: server.data.offset.saturating_sub(server.saved.0.offset),
             fails_to_save: !self.can_save(at),
             fails_to_rewrite: false,

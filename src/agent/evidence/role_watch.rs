@@ -92,7 +92,7 @@ impl RoleWatch<'_> {
         self.own_orders = own_orders;
         self.observe(transaction, trace.as_ref(), follows_gap);
         self.save();
-        if !self.report(upkeep, transaction).await {
+        if !self.report(transaction).await {
             return false;
         }
         self.record.spots.missed = Missed::default();
@@ -142,15 +142,13 @@ impl RoleWatch<'_> {
     }
 
     /// Returns whether the mesh has recorded what was missed.
-    async fn report(&self, upkeep: &dyn Upkeep, transaction: &Transaction) -> bool {
+    async fn report(&self, transaction: &Transaction) -> bool {
         let Self { node, mesh, .. } = self;
         let Missed { restart, promotion } = self.record.spots.missed;
         // A sharded cluster lets no second master accept writes.
         let may_have_strayed = !transaction.topology.has_shards();
         let report = if restart && transaction.topology.is_master(&node.name) {
-            let Some(known) = upkeep.last_known() else { return false };
-            // Even a log may have lost its end, as in a power failure.
-            if known.has_current_log { ServerReport::RestartedUnwatched } else { ServerReport::Restarted }
+            ServerReport::Restarted
         } else if promotion && may_have_strayed {
             ServerReport::MissedPromotion
         } else if restart && may_have_strayed {

@@ -79,10 +79,12 @@ impl Round<'_> {
     async fn copy_in_memory(&self, own: &StoreStatus, revival: &Revival) -> Option<DataCopy> {
         let known = self.upkeep.last_known()?;
         let is_failed_master = revival.master == self.node.name;
+        let last_write = Some(LastWrite { history: own.replication_id.clone(), offset: known.written_until });
         if self.may_accept_writes(own) {
             // Any other master that serves ends the revival.
             return (is_failed_master && revival.outage == ServerOutage::Failing).then(|| DataCopy {
                 source: CopySource::Memory,
+                last_write,
                 written_at_ms: Some(self.mesh.now().0),
                 is_current: true,
                 restarts: true,
@@ -107,7 +109,7 @@ impl Round<'_> {
         Some(DataCopy {
             source: CopySource::Memory,
             position: has_position.then(|| (own.replication_id.clone(), own.offset)),
-            last_write: Some(LastWrite { history: own.replication_id.clone(), offset: known.written_until }),
+            last_write,
             written_at_ms,
             complete_until_ms: in_sync_at_ms.min(written_at_ms),
             is_current: known.has_current_log,

@@ -361,14 +361,8 @@ impl Round<'_> {
 /// Reports a restart of the master that the polls have shown. Returns whether the mesh knows of all such restarts.
 pub(crate) async fn report_restart(node: &Node, mesh: &Mesh, transaction: &Transaction) -> bool {
     let Some(restart) = node.sightings.lock().unreported_restart else { return true };
-    let known = node.upkeep().and_then(|upkeep| upkeep.last_known());
-    let has_log = known.is_some_and(|known| known.has_current_log && !known.follows_unlogged_run);
-    let is_known = transaction.repairs().is_none_or(|repairs| {
-        repairs.restarted_masters.contains(&node.name)
-            || has_log && repairs.restarted_on_log.contains(&node.name)
-    });
-    let report = if has_log { ServerReport::RestartedOnLog } else { ServerReport::Restarted };
-    let is_reported = is_known || report_server(node, mesh, transaction, report).await;
+    let is_known = transaction.repairs().is_none_or(|repairs| repairs.restarted_masters.contains(&node.name));
+    let is_reported = is_known || report_server(node, mesh, transaction, ServerReport::Restarted).await;
     if is_reported {
         node.sightings.lock().unreported_restart.take_if(|latest| *latest == restart);
     }

@@ -66,7 +66,7 @@ pub(super) fn select(revival: &Revival, shard: &[PeerName], kept_files: &KeptFil
     Selection { chosen: Some(ChosenCopy { node: node.clone(), copy: copy.clone(), assurance }), doubts }
 }
 
-/// Rules out the copy of a master that has restarted without a log, if a running replica with another history has more than twice
+/// Rules out the copy of a master that has restarted, if a running replica with another history has more than twice
 /// its keys. That copy is the latest, but the replica has been refused a sync from it because it would lose most of the data.
 /// Returns `None` if that isn't the case.
 pub(super) fn without_depleted_master(revival: &Revival) -> Option<Revival> {
@@ -85,11 +85,10 @@ pub(super) fn without_depleted_master(revival: &Revival) -> Option<Revival> {
 }
 
 fn shares_history(copy: &DataCopy, other: &DataCopy) -> bool {
-    let positions = copy.position.as_ref().zip(other.position.as_ref());
-    positions.is_some_and(|((history, _), (other_history, _))| history == other_history)
+    copy.history().is_some_and(|history| other.history() == Some(history))
 }
 
-/// Returns the nodes whose copies can't be compared with the chosen one by offset. Once a master has lost writes, a later copy no
+/// Returns the nodes whose copies may have another history than the chosen one. Once a master has lost writes, a later copy no
 /// longer includes an earlier one.
 pub(super) fn incomparable(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerName> {
     let is_incomparable = |(node, copy): &(&PeerName, &DataCopy)| {

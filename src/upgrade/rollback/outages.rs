@@ -25,10 +25,8 @@ pub enum ServerReport {
     CopyChanged { revival: u64 },
     /// The process with this run ID has loaded the copy that the revival with that number has chosen.
     Loaded { revival: u64, run: String },
-    /// The master has come back from a crash without a log of its writes.
+    /// The master has come back although no step had stopped it. Even a log may lack its last writes.
     Restarted,
-    /// The master has come back from a crash with what its log had.
-    RestartedOnLog,
     /// The server has restarted while its sidecar was down or frozen.
     RestartedUnwatched,
     /// The server may have been a second master, and no sidecar has demoted it.
@@ -75,7 +73,6 @@ impl Transaction {
             ServerReport::Outgrown(why) => self.give_up_recovery(&node, &why),
             ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
             ServerReport::RestartedUnwatched => drop(repairs.unwatched.insert(node)),
-            ServerReport::RestartedOnLog => drop(repairs.restarted_on_log.insert(node)),
             ServerReport::MissedPromotion => drop(repairs.second_masters.insert(node)),
             ServerReport::Checked { closing_at_ms, has_watched } => {
                 if let Some(closing) =

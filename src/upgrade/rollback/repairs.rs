@@ -41,10 +41,10 @@ pub struct Repairs {
     /// The masters that the rollback has restored. One that was restored repeatedly has its least assured result.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub revived: BTreeMap<PeerName, ChosenCopy>,
-    /// The masters that have crashed without an append-only file, and that something else has started again.
+    /// The masters that have come back although no step had stopped them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub restarted_masters: BTreeSet<PeerName>,
-    /// The masters that have failed, and that the rollback or something else has started on their append-only files.
+    /// The masters that have failed, and that the rollback has started on their append-only files.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub restarted_on_log: BTreeSet<PeerName>,
     /// The servers that may have accepted writes as second masters.
@@ -234,6 +234,13 @@ impl DataCopy {
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.source == CopySource::Memory && self.has_led_to_the_end
+    }
+
+    /// Returns the replication ID, if that is known.
+    pub(super) fn history(&self) -> Option<&String> {
+        let of_position = self.position.as_ref().map(|(history, _)| history);
+        let of_log = self.log_index.as_ref().map(|index| &index.history);
+        of_position.or(of_log).or_else(|| Some(&self.last_write.as_ref()?.history))
     }
 }
 

@@ -221,7 +221,8 @@ impl Transaction {
 
         if chosen.assurance == Assurance::Complete {
             doubts.extend(copies::unaccounted(revival, &shard, &chosen));
-        } else if self.may_have_diverged(&shard) {
+        }
+        if self.may_have_diverged(&shard) {
             doubts.extend(copies::incomparable(revival, &chosen));
         }
 

@@ -138,6 +138,18 @@ fn an_older_copy_with_another_history_is_kept_once_a_master_has_restarted_withou
 }
 
 #[test]
+fn a_replica_that_has_not_synced_from_a_restarted_master_is_kept_although_that_serves() {
+    let of = |history: &str| DataCopy { position: Some((history.to_owned(), 9)), ..memory(9) };
+    let serving = DataCopy { is_current: true, has_led_to_the_end: true, seen_at_ms: Some(0), ..of("later") };
+    let mut window = Window::with_failed_master(&[serving, of("earlier")]);
+    window.report(0, ServerReport::Restarted);
+    window.report(2, ServerReport::Copy { revival: 1, copy: Box::new(of("later")) });
+    let repairs = window.upgrade.repairs().unwrap();
+    assert_eq!(repairs.revivals[0].chosen.as_ref().unwrap().assurance, Assurance::Complete);
+    assert_eq!(Vec::from_iter(&repairs.files_to_keep), [&window.nodes[1]]);
+}
+
+#[test]
 fn a_running_server_that_cannot_keep_its_doubtful_data_holds_the_revival_until_that_is_waived() {
     let of_other_history = DataCopy { position: Some(("other".to_owned(), 1)), ..memory(1) };
     let mut window = Window::with_failed_master(&[snapshot(1), of_other_history, memory(2)]);

@@ -324,6 +324,6 @@ fn a_master_that_restarts_from_a_snapshot_while_its_sidecar_is_down_casts_doubt_
     lab.await_in_sync()?;
 
     let result = lab.command(&["rollback", "--wait"])?;
-    ensure!(result.contains("restarted as master without an append-only file"), "{result}");
+    ensure!(result.contains("restarted as master"), "{result}");
     Ok(())
 }

@@ -95,6 +95,26 @@ fn a_write_that_only_the_replicas_have_is_served_or_kept() -> Result<()> {
 }
 
 #[test]
+fn a_master_that_a_supervisor_restarts_on_its_log_casts_doubt_on_the_rollback() -> Result<()> {
+    let site = upgraded_with_logs()?;
+    let failing = master(&site)?;
+    redis::pipe()
+        .add_command(command!("CONFIG", "SET", "appendonly", "no").clone())
+        .add_command(command!("SET", "last", LAST_VALUE).clone())
+        .exec(&mut failing.connect()?)?;
+    failing.crash()?;
+    failing.start("redis-8.0", &[])?;
+    site.await_links()?;
+
+    let result = site.upgrade("rollback")?;
+    ensure!(
+        result.contains("restarted as master") && site.status()?["data"]["loss"] == "unknown",
+        "{result}"
+    );
+    Ok(())
+}
+
+#[test]
 fn published_messages_after_the_last_write_cast_no_doubt_on_the_log() -> Result<()> {
     let site = upgraded_with_logs()?;
     let failing = master(&site)?;

@@ -51,7 +51,6 @@ pub struct PersistenceWatch {
     online_replicas: usize,
     /// The number of full syncs when a replica last came online.
     full_syncs_before: u64,
-    follows_unlogged_run: bool,
     last_offset: u64,
     write_signs: [String; WRITE_SIGNS.len()],
 }
@@ -62,8 +61,7 @@ impl PersistenceWatch {
         let full_syncs = info.number("sync_full");
         let run_id = status.run_id.unwrap_or_default();
         if run_id != self.run_id {
-            let follows_unlogged_run = self.known.as_ref().is_some_and(|known| !known.has_current_log);
-            *self = Self { run_id, full_syncs_before: full_syncs, follows_unlogged_run, ..Self::default() };
+            *self = Self { run_id, full_syncs_before: full_syncs, ..Self::default() };
         }
         let online_replicas = info.replicas().iter().filter(|replica| replica.online).count();
         if std::mem::replace(&mut self.online_replicas, online_replicas) < online_replicas {
@@ -88,7 +86,6 @@ impl PersistenceWatch {
             log_bytes: info.number("aof_current_size"),
             log_marks,
             written_until,
-            follows_unlogged_run: self.follows_unlogged_run,
             unsaved_changes: info.number("rdb_changes_since_last_save"),
             fails_to_save: info.has_failed_save() && !info.is_set("rdb_bgsave_in_progress")
                 || full_syncs.saturating_sub(self.full_syncs_before) >= FAILED_SYNCS_MAX,
@@ -280,15 +277,6 @@ mod tests {
         assert!(!is_current(&[rewriting]) && !is_current(&[LOG, "", rewriting]));
         assert!(!is_current(&[LOG, &format!("run_id:second\n{rewriting}")]));
         assert!(!is_current(&[LOG, &format!("aof_last_write_status:err\n{LOG}")]));
-    }
-
-    #[test]
-    fn a_restart_on_a_log_that_had_been_turned_off_is_remembered() {
-        let restarted = &format!("run_id:second\n{LOG}");
-        assert!(known_after(&[LOG, "", restarted, restarted]).follows_unlogged_run);
-        assert!(
-            !known_after(&[LOG, restarted]).follows_unlogged_run && !known_after(&[LOG]).follows_unlogged_run
-        );
     }
 
     fn sizes(offset: u64, bytes: u64, buffered: u64) -> String {
