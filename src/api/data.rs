@@ -18,12 +18,14 @@ pub struct DataResult {
     pub is_watched: bool,
     /// The masters that have failed, and that the rollback has restarted from their append-only files. A write that had not reached those isn't covered.
     pub restarted_on_log: BTreeSet<PeerName>,
+    /// The other masters that have restarted, and whose `logfile` can't rule out a crash just after the start. A write from that moment isn't covered.
+    pub unconfirmed_starts: BTreeSet<PeerName>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DataLoss {
-    /// Nothing was lost that the master had acknowledged, within the limits of `is_watched` and `restarted_on_log`.
+    /// Nothing was lost that the master had acknowledged, within the limits of `is_watched`, `restarted_on_log` and `unconfirmed_starts`.
     None,
     /// Something may have been lost.
     Unknown,

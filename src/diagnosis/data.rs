@@ -44,6 +44,9 @@ pub fn judge(status: &FullStatus, repairs: Option<&Repairs>) -> Option<DataResul
             .and_then(|repairs| repairs.closing.as_ref())
             .is_some_and(|closing| closing.is_watched),
         restarted_on_log: repairs.map(|repairs| repairs.restarted_on_log.clone()).unwrap_or_default(),
+        unconfirmed_starts: repairs
+            .map(|repairs| &repairs.unconfirmed_starts - &repairs.restarted_on_log)
+            .unwrap_or_default(),
     })
 }
 
@@ -71,16 +74,30 @@ pub fn describe(result: &DataResult) -> String {
 /// accepted from clients, and a crash what a master had yet to log.
 pub fn coverage(result: &DataResult) -> String {
     let acknowledged = "every write that the master has acknowledged";
+    let exceptions = exceptions(result);
     if !result.is_watched {
         "only Segue's own steps, because these sidecars don't notice a master's restart".to_owned()
-    } else if result.restarted_on_log.is_empty() {
+    } else if exceptions.is_empty() {
         acknowledged.to_owned()
     } else {
-        format!(
-            "{acknowledged}, except any that {} had not yet logged before failing",
-            names(&result.restarted_on_log)
-        )
+        format!("{acknowledged}, except {}", exceptions.join(", and "))
     }
+}
+
+/// Describes the acknowledged writes that no sidecar can vouch for, although there is no sign of a loss.
+pub fn exceptions(result: &DataResult) -> Vec<String> {
+    let DataResult { restarted_on_log, unconfirmed_starts, .. } = result;
+    let mut exceptions = Vec::new();
+    if !restarted_on_log.is_empty() {
+        exceptions.push(format!("any that {} had not yet logged before failing", names(restarted_on_log)));
+    }
+    if !unconfirmed_starts.is_empty() {
+        let masters = names(unconfirmed_starts);
+        exceptions.push(format!(
+            "any from just after the restart of {masters}, where no log file rules out a brief crash"
+        ));
+    }
+    exceptions
 }
 
 pub fn kept_places(result: &DataResult) -> Vec<String> {

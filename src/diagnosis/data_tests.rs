@@ -36,6 +36,10 @@ fn a_result_without_a_loss_says_which_writes_it_covers() {
     let closing = Some(Closing { began_at_ms: 0, awaited: [].into(), is_watched: true });
     let mut repairs = Repairs { closing, ..Repairs::default() };
     assert_eq!(last_line(&repairs), format!("{covered}."));
+    repairs.unconfirmed_starts.insert("n1".into());
+    assert!(
+        last_line(&repairs).starts_with(&format!("{covered}, except any from just after the restart of n1"))
+    );
     repairs.restarted_on_log.insert("n1".into());
     assert_eq!(
         last_line(&repairs),

@@ -147,7 +147,7 @@ fn rolled_back(status: &FullStatus, from: &str, other: Option<String>) -> Option
     let running = other.unwrap_or_else(|| format!("all nodes run {from} as before"));
     let addition = match client_impact::broken(status).map(|route| format!("when last probed, {route}")) {
         Some(route) => format!(", but {route}"),
-        None if result.loss == DataLoss::None && result.restarted_on_log.is_empty() => {
+        None if result.loss == DataLoss::None && data::exceptions(&result).is_empty() => {
             ", with the newest writes".to_owned()
         }
         None => String::new(),

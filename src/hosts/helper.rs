@@ -17,10 +17,11 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use segue_api::{assessment::Reading, health::ProcessEnd};
+use segue_api::assessment::Reading;
 use segue_config::host::Host;
 use segue_store::{
     failure::StoredData,
+    health::LoggedEnd,
     upkeep::{Activity, KeyCount},
 };
 use serde::{Deserialize, Serialize};
@@ -156,7 +157,7 @@ pub enum Event {
     /// A certificate, its key and the CA, in PEM.
     Keys([String; 3]),
     StoredData(StoredData),
-    ProcessEnd(ProcessEnd),
+    ProcessEnd(LoggedEnd),
     /// The directory that keeps files which may have newer writes than the master.
     NewerFiles(PathBuf),
     /// The keys of the only copy, which is about to be stopped.
@@ -321,7 +322,7 @@ impl Reporter {
         (self.send)(&Event::StoredData(data));
     }
 
-    pub fn process_end(&self, end: ProcessEnd) {
+    pub fn process_end(&self, end: LoggedEnd) {
         (self.send)(&Event::ProcessEnd(end));
     }
 

@@ -24,11 +24,20 @@ pub trait HealthControl: Send + Sync {
     /// Returns how many of the local server's [`RoleTrace::orders`] this driver has sent since it started, or is about to send.
     fn own_role_orders(&self) -> u64;
 
-    /// Finds out how a process of the local server has ended, which had these `settings`.
-    fn end_of(&self, process: &ServerProcess, settings: &Settings) -> ProcessEnd;
+    /// Looks up a process of the local server that has ended, and that had these `settings`.
+    fn end_of(&self, pid: u64, settings: &Settings) -> LoggedEnd;
+}
 
-    /// Returns whether the local server's last process, which has ended, is known to have served as a master without shutting down.
-    fn has_crashed_in_service(&self, settings: &Settings) -> bool;
+/// What a server's log shows of a process that has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoggedEnd {
+    pub end: ProcessEnd,
+    /// Number of later processes that are logged to have accepted connections. Not every log level shows that.
+    pub successors: usize,
+}
+
+impl LoggedEnd {
+    pub const UNKNOWN: Self = Self { end: ProcessEnd::Unknown, successors: 0 };
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +53,7 @@ pub struct ServerProcess {
 pub struct RoleTrace {
     /// The run ID of the process.
     pub run: String,
+    pub pid: u64,
     pub is_master: bool,
     /// Number of commands that have assigned it a role.
     pub orders: u64,

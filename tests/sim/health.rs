@@ -5,7 +5,7 @@ use segue_api::{health::ProcessEnd, workload::Workload};
 use segue_config::StoreAddress;
 use segue_store::{
     cause::DriverError,
-    health::{HealthControl, RoleTrace, ServerProcess},
+    health::{HealthControl, LoggedEnd, RoleTrace, ServerProcess},
     upkeep::Settings,
 };
 
@@ -34,7 +34,13 @@ impl HealthControl for Handle {
             return Err(DriverError::NotYet("the server has not loaded its data".to_owned()));
         }
         let is_master = server.role == Role::Master;
-        Ok(RoleTrace { run: server.run.to_string(), is_master, orders: server.role_orders, count_age: 0 })
+        Ok(RoleTrace {
+            run: server.run.to_string(),
+            pid: server.run.into(),
+            is_master,
+            orders: server.role_orders,
+            count_age: 0,
+        })
     }
 
     /// Includes the commands of everybody else.
@@ -42,18 +48,13 @@ impl HealthControl for Handle {
         self.lock().servers[self.node].role_orders
     }
 
-    /// A simulated start fails before the server accepts any connection.
-    fn has_crashed_in_service(&self, _: &Settings) -> bool {
-        false
-    }
-
-    /// In half of the runs, the sidecars can read their servers' logs.
-    fn end_of(&self, _: &ServerProcess, _: &Settings) -> ProcessEnd {
+    /// In half of the runs, the sidecars can read how their servers have crashed.
+    fn end_of(&self, _: u64, _: &Settings) -> LoggedEnd {
         let world = self.lock();
         if world.setup.seed.is_multiple_of(2) && world.has_failed_by_release(self.node) {
-            ProcessEnd::Crashed { signal: None }
+            LoggedEnd { end: ProcessEnd::Crashed { signal: None }, successors: 0 }
         } else {
-            ProcessEnd::Unknown
+            LoggedEnd::UNKNOWN
         }
     }
 }

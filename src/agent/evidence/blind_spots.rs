@@ -25,6 +25,8 @@ pub struct BlindSpots {
     own_orders: u64,
     /// What has yet to be reported.
     pub missed: Missed,
+    /// The ID of the process before a master's restart, until its log has been searched for others that served in between.
+    pub predecessor: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,6 +119,9 @@ impl BlindSpots {
         let is_rightful_master = last.is_master && !was_stray && trace.is_master;
         // In a gap, a master may also have crashed just before or after the restart by its own steps.
         self.is_restart_pending |= has_restarted && is_rightful_master;
+        if has_restarted && trace.is_master && may_be_master {
+            self.predecessor.get_or_insert(last.pid);
+        }
         match period {
             Period::Gap => {
                 self.missed.restart |= has_restarted && !is_own_restart;
@@ -138,7 +143,7 @@ mod tests {
     const PROMOTION: Missed = Missed { restart: false, promotion: true };
 
     fn replica(run: &str, orders: u64) -> RoleTrace {
-        RoleTrace { run: run.to_owned(), is_master: false, orders, count_age: 3 }
+        RoleTrace { run: run.to_owned(), pid: 0, is_master: false, orders, count_age: 3 }
     }
 
     fn missed(traces: [&RoleTrace; 2], period: Period) -> Missed {
@@ -218,6 +223,17 @@ mod tests {
             }
             spots.observe(&master("b"), Gap, true);
             assert_eq!(spots.missed, expected);
+        }
+    }
+
+    #[test]
+    fn a_master_s_log_is_to_be_searched_from_the_process_before_its_first_restart() {
+        for (is_master, predecessor) in [(true, Some(1)), (false, None)] {
+            let mut spots = BlindSpots::default();
+            for (pid, run) in [(1, "a"), (2, "b"), (3, "c")] {
+                spots.observe(&RoleTrace { pid, is_master, ..replica(run, 0) }, Calm, is_master);
+            }
+            assert_eq!(spots.predecessor, predecessor);
         }
     }
 

@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 use segue_api::health::{Comparison, FailingCommand, Health, ProcessEnd};
 use segue_base::atomic_file;
 use segue_core::PeerName;
-use segue_hosts::helper::{Event, Task};
 use segue_store::{failure::Presence, health::ServerProcess, upkeep::Upkeep};
 use segue_upgrade::{
     health::{HealthReport, commands::CommandWatch, runs_on_trial, supersedes},
@@ -19,8 +18,8 @@ use segue_upgrade::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::record_file;
-use crate::{mesh::Mesh, node::Node, steps::old_store::OldStore};
+use super::{record_file, server_log};
+use crate::{mesh::Mesh, node::Node};
 
 const FILE: &str = "upgrade-health.json";
 /// Each comparison is a log entry, so the next one is due once the observed time has grown by a tenth, or by this much.
@@ -192,27 +191,8 @@ impl Round<'_> {
         is_crash.then_some(end)
     }
 
-    /// Reads the server's log, through the host's helper if there is one, because the sidecar's user may have no access to it.
     async fn logged_end(&self, process: &ServerProcess) -> ProcessEnd {
-        let node = &self.watch.node;
-        let config = node.config();
-        let Some(helper) = config.upgrade.as_ref().and_then(|upgrade| upgrade.host.as_ref()) else {
-            let old = OldStore::read(&config.state.dir, self.transaction.id);
-            return old.map_or(ProcessEnd::Unknown, |old| self.upkeep.end_of(process, &old.settings));
-        };
-        let request = node.host_request(Task::ExamineEnd(process.pid), Generation::New, self.transaction);
-        let mut end = ProcessEnd::Unknown;
-        let mut note = |event| {
-            if let Event::ProcessEnd(found) = event {
-                end = found;
-            }
-        };
-        if let Some(Err(error)) =
-            node.clock.timeout(TIMERS.grace, node.host.run_task(helper, request, &mut note)).await
-        {
-            tracing::warn!(error, "the server's log can't be searched for a crash");
-        }
-        end
+        server_log::end_of(&self.watch.node, self.upkeep, self.transaction, process.pid).await.end
     }
 
     async fn watch_commands(&self) {

@@ -6,6 +6,7 @@ mod health;
 mod record_file;
 pub mod rehearsal;
 pub(crate) mod role_watch;
+mod server_log;
 
 use std::{pin::pin, sync::Arc, time::Duration};
 

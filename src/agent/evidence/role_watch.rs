@@ -1,7 +1,11 @@
 //! Reports the [blind spots](super::blind_spots) of this node's sidecar, and makes the last check before a rollback states its result.
 
+use segue_api::health::ProcessEnd;
 use segue_base::atomic_file;
-use segue_store::{health::RoleTrace, upkeep::Upkeep};
+use segue_store::{
+    health::{LoggedEnd, RoleTrace},
+    upkeep::Upkeep,
+};
 use segue_upgrade::{
     roles::TIMERS,
     rollback::{outages::ServerReport, queries::RepairQueries},
@@ -11,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     blind_spots::{BlindSpots, Continuity, Missed, Period},
-    record_file,
+    record_file, server_log,
 };
 use crate::{
     failures::{report_restart, report_server},
@@ -96,6 +100,10 @@ impl RoleWatch<'_> {
             return false;
         }
         self.record.spots.missed = Missed::default();
+        if !self.report_start(upkeep, transaction).await {
+            return false;
+        }
+        self.record.spots.predecessor = None;
 
         let is_settled = |trace: &RoleTrace| {
             // Only the polls notice a master's restart while its sidecar is up.
@@ -155,6 +163,24 @@ impl RoleWatch<'_> {
             ServerReport::RestartedUnwatched
         } else {
             return true;
+        };
+        report_server(node, mesh, transaction, report).await
+    }
+
+    /// Reports whether a master may have served and crashed between two readings. Returns whether the mesh has recorded that.
+    async fn report_start(&self, upkeep: &dyn Upkeep, transaction: &Transaction) -> bool {
+        let Self { node, mesh, .. } = self;
+        let Some(repairs) = transaction.repairs() else { return true };
+        let name = &node.name;
+        let is_relevant = transaction.topology.is_master(name) && !repairs.restarted_masters.contains(name);
+        let Some(pid) = self.record.spots.predecessor.filter(|_| is_relevant) else { return true };
+        // A revival records itself what the crash before it has cost.
+        let is_revived = transaction.revival_of(name).is_some() || repairs.revived.contains_key(name);
+        let report = match server_log::end_of(node, upkeep, transaction, pid).await {
+            LoggedEnd { end: ProcessEnd::ShutDown, successors: 1 } => return true,
+            LoggedEnd { successors: 2.., .. } => ServerReport::Restarted,
+            LoggedEnd { end: ProcessEnd::Crashed { .. }, .. } if !is_revived => ServerReport::Restarted,
+            _ => ServerReport::UnconfirmedStart,
         };
         report_server(node, mesh, transaction, report).await
     }

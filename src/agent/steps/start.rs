@@ -54,9 +54,6 @@ impl StepContext<'_> {
             self.turn_on_chosen_log(run).await;
         }
         let started = self.run_once(&self.upgrade.hooks.start, run).await;
-        if matches!(started, Err(StepError::Failed(_))) {
-            self.note_crash_in_service();
-        }
         started.map_err(|error| match error {
             StepError::Failed(Cause::Hook { fault, why }) => {
                 StepError::Failed(Cause::Hook { fault, why: why + &self.log_tail() })
@@ -92,17 +89,6 @@ impl StepContext<'_> {
                 run.output.push(cause.to_string());
                 Ok(())
             }
-        }
-    }
-
-    /// Has a master's failed start reported if the server had begun to serve, which the polls may have missed.
-    fn note_crash_in_service(&self) {
-        let Self { node, transaction, .. } = self;
-        let Some((upkeep, old)) = node.upkeep().zip(self.old_store()) else { return };
-        let is_serving_master =
-            transaction.topology.is_master(&node.name) && transaction.revival_of(&node.name).is_none();
-        if is_serving_master && upkeep.has_crashed_in_service(&old.settings) {
-            node.sightings.lock().unreported_restart = Some(node.clock.uptime());
         }
     }
 

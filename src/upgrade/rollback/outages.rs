@@ -27,6 +27,8 @@ pub enum ServerReport {
     Loaded { revival: u64, run: String },
     /// The master has come back although no step had stopped it. Even a log may lack its last writes.
     Restarted,
+    /// The master has restarted, and its log doesn't show whether a short-lived process has served before the present one.
+    UnconfirmedStart,
     /// The server has restarted while its sidecar was down or frozen.
     RestartedUnwatched,
     /// The server may have been a second master, and no sidecar has demoted it.
@@ -73,6 +75,7 @@ impl Transaction {
             ServerReport::Outgrown(why) => self.give_up_recovery(&node, &why),
             ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
             ServerReport::RestartedUnwatched => drop(repairs.unwatched.insert(node)),
+            ServerReport::UnconfirmedStart => drop(repairs.unconfirmed_starts.insert(node)),
             ServerReport::MissedPromotion => drop(repairs.second_masters.insert(node)),
             ServerReport::Checked { closing_at_ms, has_watched } => {
                 if let Some(closing) =

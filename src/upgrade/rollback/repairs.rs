@@ -47,6 +47,9 @@ pub struct Repairs {
     /// The masters that have failed, and that the rollback has started on their append-only files.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub restarted_on_log: BTreeSet<PeerName>,
+    /// The masters that have restarted, and whose logs can't rule out a crash before their sidecars' next reading.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unconfirmed_starts: BTreeSet<PeerName>,
     /// The servers that may have accepted writes as second masters.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub second_masters: BTreeSet<PeerName>,

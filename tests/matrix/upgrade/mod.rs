@@ -1,6 +1,7 @@
 //! Tests sidecars upgrading, rolling back and finalizing whole clusters.
 
 mod adopted;
+mod brief_crash;
 mod diverged;
 mod failure_samples;
 mod files;

@@ -1,6 +1,6 @@
 //! Reads a server's workload from its `INFO`, and from its log how a process has ended.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use segue_api::{
@@ -10,7 +10,7 @@ use segue_api::{
 use segue_config::StoreAddress;
 use segue_store::{
     driver::DriverError,
-    health::{HealthControl, RoleTrace, ServerProcess},
+    health::{HealthControl, LoggedEnd, RoleTrace, ServerProcess},
     upkeep::Settings,
 };
 
@@ -95,6 +95,7 @@ impl HealthControl for RedisDriver {
         let queries = info.get("cmdstat_info").map_or(0, |fields| field(fields, "calls"));
         Ok(RoleTrace {
             run: info.get("run_id").unwrap_or_default().to_owned(),
+            pid: info.number("process_id"),
             is_master: info.is_master(),
             orders: role_orders(&info),
             count_age: queries.checked_ilog2().unwrap_or_default(),
@@ -105,25 +106,14 @@ impl HealthControl for RedisDriver {
         self.foreign_orders.own_count()
     }
 
-    fn end_of(&self, process: &ServerProcess, settings: &Settings) -> ProcessEnd {
-        read_log(settings).map_or(ProcessEnd::Unknown, |log| end_in(&log, process.pid))
-    }
-
-    fn has_crashed_in_service(&self, settings: &Settings) -> bool {
-        read_log(settings).is_some_and(|log| ends_in_service(&log))
+    fn end_of(&self, pid: u64, settings: &Settings) -> LoggedEnd {
+        read_log(settings).map_or(LoggedEnd::UNKNOWN, |log| end_in(&log, pid))
     }
 }
 
 fn read_log(settings: &Settings) -> Option<String> {
     let (dir, file) = settings.get("dir").zip(settings.get("logfile"))?;
     end_of_log(&path_of(dir).join(path_of(file)))
-}
-
-/// Returns whether the last process in a log to accept connections did so as a master, and has crashed.
-fn ends_in_service(log: &str) -> bool {
-    let pid_in = |line: &str| line.split_once(":M ")?.0.parse().ok();
-    let last_pid = log.lines().rfind(|line| line.contains("Ready to accept connections")).and_then(pid_in);
-    last_pid.is_some_and(|pid| end_in(log, pid) != ProcessEnd::ShutDown)
 }
 
 pub fn process(info: &Info) -> Option<ServerProcess> {
@@ -223,10 +213,22 @@ fn shortened(name: &str) -> String {
     name.chars().take(NAME_CHARS_MAX).collect()
 }
 
-/// Judges a process that has ended by its last lines in a log. Every log level has the lines of a shutdown and of a crash.
-pub fn end_in(log: &str, pid: u64) -> ProcessEnd {
-    let prefix = format!("{pid}:");
-    let lines: Vec<_> = log.lines().filter(|line| line.starts_with(&prefix)).collect();
+/// Looks up a process that has ended in the `log`, which may begin after its last line.
+pub fn end_in(log: &str, pid: u64) -> LoggedEnd {
+    let is_own = |line: &&str| pid_in(line) == Some(pid);
+    let later_lines = log.lines().rev().take_while(|line| !is_own(line));
+    let successors: BTreeSet<_> =
+        later_lines.filter(|line| line.contains("Ready to accept connections")).filter_map(pid_in).collect();
+    let own_lines: Vec<_> = log.lines().filter(is_own).collect();
+    LoggedEnd { end: end_after(&own_lines), successors: successors.len() }
+}
+
+fn pid_in(line: &str) -> Option<u64> {
+    line.split_once(':')?.0.parse().ok()
+}
+
+/// Judges a process by its last lines. Every log level has those of a shutdown and of a crash.
+fn end_after(lines: &[&str]) -> ProcessEnd {
     match lines.last() {
         None => ProcessEnd::Unknown,
         Some(last) if last.contains("ready to exit") => ProcessEnd::ShutDown,
@@ -303,11 +305,20 @@ mod tests {
             71:M 04 Jan 2027 10:00:02.000 * Ready to accept connections\n\
             72:S 04 Jan 2027 10:00:03.000 # Redis 8.0.6 crashed by signal: 11, si_code: 0\n\
             72:S 04 Jan 2027 10:00:03.000 # Accessing address: 0x1\n";
-        assert_eq!(end_in(log, 7), ProcessEnd::ShutDown);
-        assert_eq!(end_in(log, 71), ProcessEnd::Crashed { signal: None });
-        assert_eq!(end_in(log, 72), ProcessEnd::Crashed { signal: Some(11) });
-        assert_eq!(end_in(log, 73), ProcessEnd::Unknown, "the log was rotated");
-        assert!(ends_in_service(log) && !ends_in_service(&log.replace("71:M", "71:S")));
+        assert_eq!(end_in(log, 7).end, ProcessEnd::ShutDown);
+        assert_eq!(end_in(log, 71).end, ProcessEnd::Crashed { signal: None });
+        assert_eq!(end_in(log, 72).end, ProcessEnd::Crashed { signal: Some(11) });
+        assert_eq!(end_in(log, 73).end, ProcessEnd::Unknown, "the log was rotated");
+    }
+
+    #[test]
+    fn the_successors_of_a_process_are_the_later_ones_that_have_accepted_connections() {
+        let log = "6:M 04 Jan 2027 10:00:00.000 * Ready to accept connections tcp\n\
+            7:M 04 Jan 2027 10:00:01.000 # Redis is now ready to exit, bye bye...\n\
+            8:M 04 Jan 2027 10:00:02.000 # Fatal error loading the DB\n\
+            9:M 04 Jan 2027 10:00:03.000 * Ready to accept connections tcp\n\
+            9:M 04 Jan 2027 10:00:03.000 * Ready to accept connections unix\n";
+        assert_eq!([5, 7, 9].map(|pid| end_in(log, pid).successors), [2, 1, 0]);
     }
 
     proptest! {
