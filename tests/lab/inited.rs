@@ -28,7 +28,7 @@ use crate::{
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(180);
 /// The user of the servers and sidecars that have their own hosts. Interception needs one other than root.
 const USER: &str = "nobody";
-const USER_ID: u32 = 65_534;
+pub const USER_ID: u32 = 65_534;
 const SIDECAR_LOG: &str = "sidecar.log";
 
 /// A set of daemonized servers and their sidecars. The servers are killed on drop.

@@ -40,7 +40,7 @@ pub struct Options {
     pub master: SocketAddr,
     /// How long a server must be unresponsive before the Sentinel considers it down.
     pub down_after_ms: u32,
-    /// UID to run the Sentinel as. If `None`, it runs as the current user.
+    /// UID and GID to run the Sentinel as. If `None`, it runs as the current user.
     pub user: Option<u32>,
 }
 
@@ -155,7 +155,7 @@ fn command(store: &Store, config: &Path, user: Option<u32>) -> Command {
     let mut command = Command::new(&store.server);
     command.arg(config).arg("--sentinel").stdin(Stdio::null()).stdout(Stdio::null());
     if let Some(user) = user {
-        command.uid(user);
+        command.uid(user).gid(user);
     }
     command
 }

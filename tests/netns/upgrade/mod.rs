@@ -10,6 +10,7 @@ mod leaders;
 mod libraries;
 mod majority;
 mod masters;
+mod other_group;
 mod predictions;
 mod restarts;
 mod sentinels;

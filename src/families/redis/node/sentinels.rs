@@ -93,6 +93,11 @@ impl Node<'_> {
             !is_build_shared || groups == Groups::OnlyOwn,
             "it watches other groups too, and changes its release with the last of them on this host"
         );
+        if groups != Groups::OnlyOwn {
+            self.reporter.note(format!(
+                "the Sentinel on port {port} monitors other master groups, and changes its release too, because it runs this server's build"
+            ));
+        }
         Ok(Some(sentinel))
     }
 
