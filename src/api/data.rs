@@ -18,7 +18,7 @@ pub struct DataResult {
     pub is_watched: bool,
     /// The masters that have failed, and that the rollback has restarted from their append-only files. A write that had not reached those isn't covered.
     pub restarted_on_log: BTreeSet<PeerName>,
-    /// The other masters that have restarted, and whose `logfile` can't rule out a crash just after the start. A write from that moment isn't covered.
+    /// The other masters that have restarted, and whose `logfile` can't rule out a crash before the next poll. A write from that time isn't covered.
     pub unconfirmed_starts: BTreeSet<PeerName>,
 }
 

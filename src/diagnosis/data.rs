@@ -94,7 +94,7 @@ pub fn exceptions(result: &DataResult) -> Vec<String> {
     if !unconfirmed_starts.is_empty() {
         let masters = names(unconfirmed_starts);
         exceptions.push(format!(
-            "any from just after the restart of {masters}, where no log file rules out a brief crash"
+            "any that {masters} accepted between restarting and the next poll, since no log file rules out a crash in that time"
         ));
     }
     exceptions

@@ -38,7 +38,8 @@ fn a_result_without_a_loss_says_which_writes_it_covers() {
     assert_eq!(last_line(&repairs), format!("{covered}."));
     repairs.unconfirmed_starts.insert("n1".into());
     assert!(
-        last_line(&repairs).starts_with(&format!("{covered}, except any from just after the restart of n1"))
+        last_line(&repairs)
+            .starts_with(&format!("{covered}, except any that n1 accepted between restarting and"))
     );
     repairs.restarted_on_log.insert("n1".into());
     assert_eq!(

@@ -242,7 +242,7 @@ pub fn unconfirmed_rollback(status: &FullStatus) -> Option<Cause> {
     let from = escape_control(&transaction.from);
     let problem =
         format!("The other nodes run {from}, and the rollback waits for an answer from {}", names(silent));
-    let remedy = "start the server and its sidecar, or drop a node that is gone for good with segue upgrade forget NODE";
+    let remedy = "restart the server or its sidecar, whichever doesn't answer, or drop a node that is gone for good with segue upgrade forget NODE";
     Some(Cause::new(Code::GateNode.label(), problem, remedy))
 }
 

@@ -174,6 +174,12 @@ fn a_doubt_lists_every_copy_with_its_age() {
 }
 
 #[test]
+fn a_doubt_explains_a_log_without_an_age() {
+    let shrunk = DataCopy { source: CopySource::Log, ..DataCopy::default() };
+    assert!(describe_copy(&"n1".into(), &shrunk, 0).contains("have shrunk since the last poll"));
+}
+
+#[test]
 fn a_doubt_identifies_a_second_master() {
     let leading = DataCopy { has_led_to_the_end: true, ..log(FAILED_AT_S) };
     let doubt = describe_doubt(&revival(&[leading.clone(), leading]), &shard(), None, &KeptFiles::new());

@@ -209,8 +209,9 @@ impl State {
 
     fn journal_demotion(&mut self, node: PeerName, writes: Option<u64>, at: Timestamp) {
         // The count is no upper bound, because the server's statistics can be reset.
-        let counted =
-            writes.map(|count| format!(" (write commands in its statistics: {count})")).unwrap_or_default();
+        let counted = writes
+            .map(|count| format!(" (write commands in its statistics, including replicated ones: {count})"))
+            .unwrap_or_default();
         let repairs = self.transaction.as_ref().and_then(RepairQueries::repairs);
         let fate = if repairs.is_some_and(|repairs| repairs.parked_strays.contains_key(&node)) {
             "the master lacks any writes that it accepted in that role"
@@ -262,7 +263,7 @@ mod tests {
                 ),
                 (
                     "n3",
-                    "the server was demoted as a second master; any writes that it accepted in that role are lost (write commands in its statistics: 4)"
+                    "the server was demoted as a second master; any writes that it accepted in that role are lost (write commands in its statistics, including replicated ones: 4)"
                 ),
             ]
         );
