@@ -38,7 +38,9 @@ pub fn interruption(status: &FullStatus) -> Option<String> {
 pub fn lost_writes(status: &FullStatus) -> Option<String> {
     let lost = status.facts.as_ref()?.lost_probe_writes();
     (lost > 0).then(|| {
-        format!("{lost} acknowledged writes of the probe have disappeared, and so may those of applications")
+        format!(
+            "the probe has lost {lost} of its acknowledged writes, and applications may have lost some too"
+        )
     })
 }
 
