@@ -79,7 +79,8 @@ pub(crate) const REFUSALS: &[Advice] = &[
          is omitted: repeat a rollback with --accept-losses, or else run segue translate --loss degrade on the \
          refusing node (--node selects it). An open upgrade then waits until you raise losses_max on every node"),
     advice(&["empty-master"], "During an upgrade, the master is empty, or has restarted with less than half of the replica's keys. The replica keeps its data.",
-        "if the master has lost its data, stop it, and let Sentinel or the Redis Cluster fail over; if nothing does, promote the replica \
+        "if the master has lost its data, segue upgrade rollback offers a replica's copy instead. Or stop the master, and let Sentinel or \
+         the Redis Cluster fail over; if nothing does, promote the replica \
          with the newest data (REPLICAOF NO ONE, or in a Redis Cluster CLUSTER FAILOVER FORCE). If the master's data is right, as when \
          the journal shows that the replica was a second master, save what you need from the replica, and run the command in the message"),
     advice(&["deposed-master"], "During an upgrade, the old master has restarted as a master. The replica keeps its data.",
@@ -87,6 +88,8 @@ pub(crate) const REFUSALS: &[Advice] = &[
          master's data instead, run REPLICAOF NO ONE on it"),
     advice(&["restarted-master"], "During an upgrade, the master has restarted as a replica of one of its own replicas. It keeps its data.",
         "wait until the sidecars have elected a master, or else run REPLICAOF NO ONE on it"),
+    advice(&["unkept-copy"], "During an upgrade, the master has restarted, and may lack a replica's last writes. The replica keeps them in files before it syncs.",
+        "nothing; the replica syncs once its sidecar has kept its files, or has failed to"),
     advice(&["unknown-tls"], "A container's files were converted, and its sidecar has no keys for the server's TLS link.",
         "set the variables in the message, or return to the previous image"),
     advice(&["undescribed"], "A protocol description has no replacement for a value or field.",

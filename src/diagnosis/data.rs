@@ -9,6 +9,7 @@ use segue_api::{
     facts::FullStatus,
     upgrade::{JOURNAL_SHOWN_MAX, TransactionStatus},
 };
+use segue_core::PeerName;
 use segue_ops::escape_control;
 use segue_upgrade::{
     journal::Line,
@@ -44,9 +45,7 @@ pub fn judge(status: &FullStatus, repairs: Option<&Repairs>) -> Option<DataResul
             .and_then(|repairs| repairs.closing.as_ref())
             .is_some_and(|closing| closing.is_watched),
         restarted_on_log: repairs.map(|repairs| repairs.restarted_on_log.clone()).unwrap_or_default(),
-        unconfirmed_starts: repairs
-            .map(|repairs| &repairs.unconfirmed_starts - &repairs.restarted_on_log)
-            .unwrap_or_default(),
+        unconfirmed_starts: repairs.map(unconfirmed_starts).unwrap_or_default(),
     })
 }
 
@@ -147,6 +146,12 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
             format!("{masters} restarted as master, which may have lost the last writes"),
         ));
     }
+    reasons.extend(unconfirmed_starts(repairs).intersection(&repairs.failed_starts).map(|node| {
+        let doubt = format!(
+            "a start of {node} has failed, and no log file shows whether it had accepted writes by then"
+        );
+        (DataLoss::Unknown, doubt)
+    }));
     if !repairs.second_masters.is_empty() {
         let nodes = names(&repairs.second_masters);
         reasons.push((
@@ -181,6 +186,11 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
         ));
     }
     reasons
+}
+
+/// Omits the masters that were restored from their append-only files, whose unlogged writes aren't covered anyway.
+fn unconfirmed_starts(repairs: &Repairs) -> BTreeSet<PeerName> {
+    &repairs.unconfirmed_starts - &repairs.restarted_on_log
 }
 
 fn of_revived(ChosenCopy { node, copy, assurance }: &ChosenCopy) -> Option<Reason> {

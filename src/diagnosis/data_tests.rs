@@ -50,6 +50,16 @@ fn a_result_without_a_loss_says_which_writes_it_covers() {
 }
 
 #[test]
+fn a_failed_start_casts_doubt_unless_the_log_shows_that_the_server_never_served() {
+    let mut repairs = Repairs { failed_starts: ["n1".into()].into(), ..Repairs::default() };
+    assert!(last_line(&repairs).starts_with("Nothing was lost."));
+    repairs.unconfirmed_starts.insert("n1".into());
+    assert!(
+        last_line(&repairs).starts_with("It is not known whether data was lost: a start of n1 has failed")
+    );
+}
+
+#[test]
 fn a_missing_last_check_casts_doubt() {
     let closing = Some(Closing { began_at_ms: 0, awaited: ["n3".into()].into(), is_watched: true });
     assert_eq!(

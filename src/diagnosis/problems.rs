@@ -289,7 +289,8 @@ pub fn missing_successors(status: &UpgradeStatus) -> Vec<Cause> {
     lone_masters(&status.nodes).filter(is_moving).map(cause).collect()
 }
 
-pub const UNFIT_MASTER_REFUSALS: [&str; 3] = ["empty-master", "deposed-master", "restarted-master"];
+pub const UNFIT_MASTER_REFUSALS: [&str; 4] =
+    ["empty-master", "deposed-master", "restarted-master", "unkept-copy"];
 
 /// Returns every reported problem with its remedy, except those that [`no_master`] covers.
 pub fn reported(nodes: &[UpgradeNode]) -> Vec<Cause> {

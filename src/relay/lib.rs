@@ -62,7 +62,9 @@ use link::{
     route::{ListenerKind, RouteError},
 };
 pub use reload::ReloadError;
-use replication::{followed::Followed, step_aside, unfit_master};
+#[doc(hidden)]
+pub use replication::unfit_master;
+use replication::{followed::Followed, step_aside};
 pub use status::loss_report::DataLosses;
 pub use status::loss_report::OTHER as LOSSES_UNLISTED;
 pub use status::metrics::Metrics;
@@ -488,7 +490,13 @@ pub fn refusal_reasons() -> impl Iterator<Item = &'static str> {
     let limits = Limit::ALL.into_iter().filter(|limit| !matches!(limit, Limit::Pipes | Limit::DialTime));
     Refusal::LABELS
         .into_iter()
-        .chain([unfit_master::EMPTY, unfit_master::DEPOSED, unfit_master::RESTARTED, step_aside::UNKNOWN_TLS])
+        .chain([
+            unfit_master::EMPTY,
+            unfit_master::DEPOSED,
+            unfit_master::RESTARTED,
+            unfit_master::UNKEPT,
+            step_aside::UNKNOWN_TLS,
+        ])
         .chain(RouteError::LABELS)
         .chain(TlsError::LABELS)
         .chain(limits.map(Limit::reason))

@@ -32,7 +32,7 @@ const OBSTACLE_TIME: Duration = Duration::from_secs(8);
 const TROUBLESHOOTING: &str = include_str!("../../docs/troubleshooting.md");
 
 /// Refusal reasons that tests trigger, each with the module whose test follows the advice.
-const PROVOKED: [(&str, &str); 26] = [
+const PROVOKED: [(&str, &str); 27] = [
     ("loss", "refusals"),
     ("unknown-release", "refusals"),
     ("missing-psync", "refusals"),
@@ -50,6 +50,7 @@ const PROVOKED: [(&str, &str); 26] = [
     ("unknown-tls", "tls in tests/netns"),
     ("deposed-master", "node::outside"),
     ("restarted-master", "node::outside"),
+    ("unkept-copy", "upgrade::short_log"),
     ("stranger", "strangers in tests/netns"),
     ("plain-on-tls", "tls"),
     ("tls-on-plain", "tls"),

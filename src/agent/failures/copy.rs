@@ -88,6 +88,7 @@ impl Round<'_> {
                 written_at_ms: Some(self.mesh.now().0),
                 is_current: true,
                 restarts: true,
+                obstacle: self.obstacle(),
                 ..DataCopy::default()
             });
         }

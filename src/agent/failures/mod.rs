@@ -5,6 +5,7 @@
 mod copy;
 mod diverged;
 pub(crate) mod files;
+pub(crate) mod withheld;
 
 use std::{
     sync::{
@@ -99,6 +100,7 @@ impl Failures {
             let round = Round { failures: self, node, mesh, driver, upkeep, transaction };
             round.report_served_history().await;
             report_restart(node, mesh, transaction).await;
+            round.report_withheld_syncs().await;
             round.report_outage().await;
             let is_awaited =
                 |revival: &&Revival| revival.chosen.is_none() || !revival.copies.contains_key(&node.name);
@@ -194,6 +196,9 @@ impl Round<'_> {
         let is_reported = self.is_reported_as_failing();
         if sightings.demoted_since.is_some() && !is_reported {
             return None;
+        }
+        if is_master && self.is_depleted() {
+            return Some(ServerOutage::Failing);
         }
         // The restart that a revival has scheduled resets the count of restarts, which is no recovery.
         let is_being_cured = is_reported

@@ -264,6 +264,15 @@ impl StepContext<'_> {
         if is_failing && own.is_master && !self.is_chosen() && !was_serving {
             return Err(self.withdraw_choice(revival, "the server accepts writes again").await);
         }
+        if is_failing
+            && own.is_master
+            && !self.is_chosen()
+            && !has_log
+            && let Err(error) = self.node.while_saving(upkeep.save()).await
+        {
+            run.output
+                .push(format!("{WARNING}the writes since the server's last snapshot can't be kept: {error}"));
+        }
         if !self.is_chosen() || has_log && is_failing {
             return Ok(is_failing);
         }

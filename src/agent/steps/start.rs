@@ -13,14 +13,17 @@ use segue_store::{
 };
 use segue_upgrade::{
     journal::Measurement,
-    rollback::queries::RepairQueries,
+    rollback::{outages::ServerReport, queries::RepairQueries},
     steps::{Generation, Step},
 };
 
 use super::{StepContext, StepRun, hooks::REPORT_TIME};
-use crate::node::{
-    change::{is_rolling_back, release_of},
-    is_release, node_at,
+use crate::{
+    failures,
+    node::{
+        change::{is_rolling_back, release_of},
+        is_release, node_at,
+    },
 };
 
 /// How long a server may stay unreachable before the start hook is run again. The server may have crashed or never come up.
@@ -54,6 +57,9 @@ impl StepContext<'_> {
             self.turn_on_chosen_log(run).await;
         }
         let started = self.run_once(&self.upgrade.hooks.start, run).await;
+        if matches!(started, Err(StepError::Failed(_))) {
+            self.report_failed_start().await;
+        }
         started.map_err(|error| match error {
             StepError::Failed(Cause::Hook { fault, why }) => {
                 StepError::Failed(Cause::Hook { fault, why: why + &self.log_tail() })
@@ -89,6 +95,14 @@ impl StepContext<'_> {
                 run.output.push(cause.to_string());
                 Ok(())
             }
+        }
+    }
+
+    /// Records that a master's process may have served for a moment, which only its log can rule out.
+    async fn report_failed_start(&self) {
+        let Self { node, mesh, transaction, .. } = self;
+        if transaction.repairs().is_some() && transaction.topology.is_master(&node.name) {
+            failures::report_server(node, mesh, transaction, ServerReport::FailedStart).await;
         }
     }
 
@@ -263,13 +277,19 @@ impl StepContext<'_> {
                 let time_left = self.mesh.time_left(run.action).unwrap_or_default();
                 if is_restart_due(silence, time_left) && self.mesh.claim(run.action).await {
                     self.clear_start(run).await?;
+                    self.report_failed_start().await;
                     run.output.push("the server does not answer, so it is started again".to_owned());
                     let started = self.run_hook(&self.upgrade.hooks.start, run).await;
                     run.silent_since = Some(self.node.clock.now());
                     started?;
                 }
                 let tail = if was_silent { self.log_tail() } else { String::new() };
-                Err(StepError::NotYet(Cause::StoreSilent(DriverError::NotYet(format!("{error}{tail}")))))
+                let lacks_service = was_silent && self.keeps_role() && !is_rolling_back(&self.transaction);
+                let remedy =
+                    if lacks_service { "; if it can't start, run segue upgrade rollback" } else { "" };
+                Err(StepError::NotYet(Cause::StoreSilent(DriverError::NotYet(format!(
+                    "{error}{remedy}{tail}"
+                )))))
             }
         }
     }

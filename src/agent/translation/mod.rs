@@ -9,6 +9,7 @@ use segue_upgrade::{state::State, steps::Step, transaction::Transaction};
 
 use crate::{
     environment::links::{Agreed, Links},
+    failures::withheld::protected_replicas,
     mesh::Mesh,
     node::{Node, TranslationObstacles},
 };
@@ -29,6 +30,9 @@ pub async fn run(node: &Node, mesh: &Mesh, links: &dyn Links, on_change: impl Fn
         links.inform(Agreed {
             master: agreed_master(mesh, &state),
             deposed_master: state.deposed_master().cloned(),
+            protected_replicas: informed_transaction(mesh, &state)
+                .map(protected_replicas)
+                .unwrap_or_default(),
             releases: releases.collect(),
             accepts_losses: state.running().is_some_and(Transaction::accepts_losses),
         });
@@ -57,11 +61,14 @@ pub fn own_settings(node: &Node, state: &State) -> Option<NodeSettings> {
     Some(NodeSettings { has_seen_manager, was_changed, refused_change, direct_link_remedy, ..settings })
 }
 
-/// Returns the master of the running upgrade, unless this sidecar may have missed a newer decision.
+/// Returns the running upgrade, unless this sidecar may have missed a newer decision.
+fn informed_transaction<'a>(mesh: &Mesh, state: &'a State) -> Option<&'a Transaction> {
+    state.running().filter(|_| mesh.is_current() && mesh.status().leader.is_some())
+}
+
 fn agreed_master(mesh: &Mesh, state: &State) -> Option<PeerName> {
-    let topology = &state.running()?.topology;
-    let is_informed = mesh.is_current() && mesh.status().leader.is_some();
-    if is_informed && !topology.has_shards() { topology.master().cloned() } else { None }
+    let topology = &informed_transaction(mesh, state)?.topology;
+    if topology.has_shards() { None } else { topology.master().cloned() }
 }
 
 async fn apply_pin(node: &Node, mesh: &Mesh, links: &dyn Links, state: &State) {

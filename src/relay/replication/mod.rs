@@ -5,5 +5,5 @@ pub(crate) mod pairing;
 pub(crate) mod refusals;
 pub(crate) mod role_order;
 pub(crate) mod step_aside;
-pub(crate) mod unfit_master;
+pub mod unfit_master;
 pub(crate) mod without_login;

@@ -4,7 +4,10 @@
 //! master. An old master whose role couldn't be saved comes up as an outdated one. The replicas then hold the only copies of the data.
 //! Conversely, a master that restarts before its role is saved would sync from one of its own replicas.
 
-use std::collections::HashMap;
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::{Duration, Instant},
+};
 
 use parking_lot::Mutex;
 use segue_core::PeerName;
@@ -16,14 +19,22 @@ use crate::{context::RelayContext, link::Link};
 pub const EMPTY: &str = "empty-master";
 pub const DEPOSED: &str = "deposed-master";
 pub const RESTARTED: &str = "restarted-master";
+pub const UNKEPT: &str = "unkept-copy";
+
+/// How long after its master's start a replica may wait for its files to be kept. Its save may hang.
+const KEEPING_TIME_MAX: Duration = Duration::from_secs(15 * 60);
+/// A server reports its uptime in whole seconds.
+const UPTIME_ERROR_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub struct UnfitMasters {
+pub(crate) struct UnfitMasters {
     /// The masters that were found empty, each with the state of its dataset at that time. Syncs from such a master are refused
     /// even after clients have written to it, until it restarts or syncs from another server.
     empty: Mutex<HashMap<PeerName, Dataset>>,
     deposed: Mutex<Option<PeerName>>,
     agreed: Mutex<Option<PeerName>>,
+    /// The time since which each pair of a replica and its master has been protected.
+    protected: Mutex<HashMap<(PeerName, PeerName), Instant>>,
 }
 
 impl UnfitMasters {
@@ -38,12 +49,27 @@ impl RelayContext {
     pub fn set_deposed_master(&self, node: Option<PeerName>) {
         *self.unfit_masters.deposed.lock() = node;
     }
+
+    /// Sets the replicas that must keep their files before they sync, should their master restart from now on.
+    #[doc(hidden)]
+    pub fn protect_replicas(&self, masters: BTreeMap<PeerName, PeerName>) {
+        let mut protected = self.unfit_masters.protected.lock();
+        protected.retain(|(replica, master), _| masters.get(replica) == Some(master));
+        for pair in masters {
+            protected.entry(pair).or_insert_with(Instant::now);
+        }
+    }
+}
+
+/// Returns whether a master with this uptime has started under protection, and recently enough for its replica to wait.
+fn is_keeping_due(uptime: Duration, protected_for: Duration) -> bool {
+    uptime.saturating_add(UPTIME_ERROR_MAX) <= protected_for && uptime <= KEEPING_TIME_MAX
 }
 
 /// Returns the label and the explanation for refusing a replica's sync request, if a full sync would destroy newer data.
-pub async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static str, String)> {
+pub(crate) async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static str, String)> {
     let directory = &context.directory;
-    let UnfitMasters { empty, deposed, agreed } = &context.unfit_masters;
+    let UnfitMasters { empty, deposed, agreed, protected } = &context.unfit_masters;
     let peer = link.peer(directory.own_name());
     let Some(release) = context.sessions.translation.governing_pin(peer.as_ref()) else {
         empty.lock().clear();
@@ -85,7 +111,12 @@ pub async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static st
         && directory.is_master(&master).await
         && directory.origin(&master).await.has_configured_role;
     if !(own.is_wiped_by(&offered) || is_outdated || was_empty && own.is_ahead_of(&offered)) {
-        return None;
+        let protected_for = protected.lock().get(&(replica.clone(), master.clone()))?.elapsed();
+        let detail = format!(
+            "{master} has restarted, and may lack writes of {replica}, which syncs once its files are kept"
+        );
+        return (own.is_ahead_of(&offered) && is_keeping_due(offered.uptime, protected_for))
+            .then_some((UNKEPT, detail));
     }
     // The replica may instead have been a second master, whose clients have written more than the rightful one has.
     let detail = format!(
@@ -97,4 +128,17 @@ pub async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static st
         empty.lock().insert(master, offered);
     }
     Some((EMPTY, detail))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_waits_only_for_a_while_and_only_for_a_master_that_has_started_under_protection() {
+        let seconds = Duration::from_secs;
+        assert!(is_keeping_due(seconds(9), seconds(10)) && !is_keeping_due(seconds(10), seconds(10)));
+        assert!(is_keeping_due(KEEPING_TIME_MAX, Duration::MAX));
+        assert!(!is_keeping_due(KEEPING_TIME_MAX + seconds(1), Duration::MAX));
+    }
 }

@@ -66,19 +66,26 @@ pub(super) fn select(revival: &Revival, shard: &[PeerName], kept_files: &KeptFil
     Selection { chosen: Some(ChosenCopy { node: node.clone(), copy: copy.clone(), assurance }), doubts }
 }
 
-/// Rules out the copy of a master that has restarted, if a running replica with another history has more than twice
-/// its keys. That copy is the latest, but the replica has been refused a sync from it because it would lose most of the data.
+/// Rules out the copy of a master that has restarted without the data of a running replica: one that is `withheld` from it, or that
+/// has another history and more than twice the keys of its files. That copy is the latest, but lacks most of the data.
 /// Returns `None` if that isn't the case.
-pub(super) fn without_depleted_master(revival: &Revival) -> Option<Revival> {
-    let own =
-        revival.copies.get(&revival.master).filter(|own| !own.is_serving() && own.obstacle.is_none())?;
+pub(super) fn without_depleted_master(
+    revival: &Revival,
+    withheld: &BTreeMap<PeerName, PeerName>,
+) -> Option<Revival> {
+    let own = revival.copies.get(&revival.master).filter(|own| own.obstacle.is_none())?;
     let own_keys = own.keys?;
     let (node, keys) = revival.copies.iter().find_map(|(node, other)| {
         let is_rival = other.source == CopySource::Memory && !shares_history(own, other);
-        Some((node, other.keys.filter(|keys| is_rival && own_keys < keys / 2)?))
+        let keys = other.keys.filter(|_| is_rival)?;
+        // Its clients may have written many keys since the restart.
+        let is_withheld = withheld.get(node) == Some(&revival.master);
+        (is_withheld || !own.is_serving() && own_keys < keys / 2).then_some((node, keys))
     })?;
     // The keys may also have been deleted while that replica had no link, so the operator gets the facts.
-    let obstacle = Some(format!("it has restarted, and has {own_keys} keys against {keys} on {node}"));
+    let obstacle = Some(format!(
+        "it has restarted without the data of {node}, and now has {own_keys} keys against {keys} there"
+    ));
     let mut judged = revival.clone();
     judged.copies.insert(revival.master.clone(), DataCopy { obstacle, ..own.clone() });
     Some(judged)

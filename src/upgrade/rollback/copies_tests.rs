@@ -174,6 +174,15 @@ fn a_doubt_lists_every_copy_with_its_age() {
 }
 
 #[test]
+fn a_serving_master_is_ruled_out_only_by_a_replica_that_is_withheld_from_it() {
+    let position = Some(("since its restart".to_owned(), 1));
+    let serving = DataCopy { position, keys: Some(10), has_led_to_the_end: true, ..memory(0) };
+    let revival = revival(&[serving, DataCopy { keys: Some(100), ..memory(9) }]);
+    assert!(without_depleted_master(&revival, &BTreeMap::new()).is_none());
+    assert!(without_depleted_master(&revival, &[("n2".into(), "n1".into())].into()).is_some());
+}
+
+#[test]
 fn a_doubt_explains_a_log_without_an_age() {
     let shrunk = DataCopy { source: CopySource::Log, ..DataCopy::default() };
     assert!(describe_copy(&"n1".into(), &shrunk, 0).contains("have shrunk since the last poll"));
@@ -195,11 +204,11 @@ fn a_restarted_master_s_later_snapshot_is_not_chosen_if_it_has_lost_most_keys() 
         let later =
             DataCopy { written_at_ms: at_ms, complete_until_ms: at_ms, position: None, ..snapshot(1) };
         let revival = revival(&[DataCopy { keys: Some(keys), ..later }, replica.clone(), replica.clone()]);
-        let revival = without_depleted_master(&revival).unwrap_or(revival);
+        let revival = without_depleted_master(&revival, &BTreeMap::new()).unwrap_or(revival);
         let chosen = select(&revival, &shard(), &KeptFiles::new()).chosen.unwrap();
         let doubt = describe_doubt(&revival, &shard(), Some(&chosen), &KeptFiles::new());
         assert_eq!(
-            doubt.contains("(it has restarted, and has 49 keys against 100 on n2)"),
+            doubt.contains("without the data of n2, and now has 49 keys against 100 there)"),
             keys == 49,
             "{doubt}"
         );

@@ -29,8 +29,13 @@ pub enum ServerReport {
     Restarted,
     /// The master has restarted, and its log doesn't show whether a short-lived process has served before the present one.
     UnconfirmedStart,
+    /// A step has failed to start the master.
+    FailedStart,
     /// The server has restarted while its sidecar was down or frozen.
     RestartedUnwatched,
+    /// The replica is refused a sync from this master, which has restarted without most of its keys, or no longer is if this is
+    /// `None`. The master's sidecar may be the one to see that.
+    Withheld(Option<PeerName>),
     /// The server may have been a second master, and no sidecar has demoted it.
     MissedPromotion,
     /// The sidecar has checked the server since the rollback began to close at this time, and has reported all that it found.
@@ -73,9 +78,19 @@ impl Transaction {
             ServerReport::Barred(None) => drop(repairs.promotion_bars.remove(&node)),
             ServerReport::Served(served) => self.note_served_history(&node, served),
             ServerReport::Outgrown(why) => self.give_up_recovery(&node, &why),
-            ServerReport::Restarted => drop(repairs.restarted_masters.insert(node)),
+            ServerReport::Restarted => {
+                if repairs.restarted_masters.insert(node.clone()) {
+                    self.notice(
+                        &node,
+                        "the master has restarted unexpectedly, and may have lost its last writes".to_owned(),
+                    );
+                }
+            }
+            ServerReport::Withheld(Some(master)) => drop(repairs.withheld.insert(node, master)),
+            ServerReport::Withheld(None) => drop(repairs.withheld.remove(&node)),
             ServerReport::RestartedUnwatched => drop(repairs.unwatched.insert(node)),
             ServerReport::UnconfirmedStart => drop(repairs.unconfirmed_starts.insert(node)),
+            ServerReport::FailedStart => drop(repairs.failed_starts.insert(node)),
             ServerReport::MissedPromotion => drop(repairs.second_masters.insert(node)),
             ServerReport::Checked { closing_at_ms, has_watched } => {
                 if let Some(closing) =

@@ -87,7 +87,10 @@ impl RepairQueries for Transaction {
             return Vec::new();
         };
         let is_due = |(other, copy): &(&PeerName, &DataCopy)| {
+            // A master that still serves saves when it is stopped.
+            let is_serving_master = **other == revival.master && copy.is_serving();
             copy.source == CopySource::Memory
+                && !is_serving_master
                 && repairs.files_to_keep.contains(*other)
                 && self.topology.answers(other)
                 && revival.chosen.as_ref().is_some_and(|chosen| chosen.node != **other)

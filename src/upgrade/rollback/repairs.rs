@@ -50,6 +50,12 @@ pub struct Repairs {
     /// The masters that have restarted, and whose logs can't rule out a crash before their sidecars' next reading.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unconfirmed_starts: BTreeSet<PeerName>,
+    /// The masters that a step has failed to start at least once.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub failed_starts: BTreeSet<PeerName>,
+    /// The replicas that are refused a sync, each with its master, which has restarted without most of their keys.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub withheld: BTreeMap<PeerName, PeerName>,
     /// The servers that may have accepted writes as second masters.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub second_masters: BTreeSet<PeerName>,
@@ -104,7 +110,7 @@ pub enum ServerOutage {
     Down,
     /// The process exists, but doesn't answer.
     Hung,
-    /// A master serves at times, but keeps crashing or can't save a snapshot for its replicas.
+    /// A master serves at times, but keeps crashing, can't save a snapshot for its replicas, or has restarted without their data.
     Failing,
     /// The agreed master has been a replica for longer than the sidecars need for an election.
     Demoted,
@@ -276,7 +282,7 @@ impl ServerOutage {
         match self {
             Self::Down => "is down",
             Self::Hung => "hangs",
-            Self::Failing => "keeps failing",
+            Self::Failing => "is failing",
             Self::Demoted => "has become a replica",
         }
     }

@@ -201,11 +201,13 @@ impl Transaction {
             *index = Index::new(self);
             return Progress::Overtaken;
         }
-        let Some(Repairs { kept_files, accepts_older_copy, restarted_masters, .. }) = self.repairs() else {
+        let Some(Repairs { kept_files, accepts_older_copy, restarted_masters, withheld, .. }) =
+            self.repairs()
+        else {
             return Progress::Continues;
         };
         let has_restarted = restarted_masters.contains(&revival.master);
-        let judged = has_restarted.then(|| copies::without_depleted_master(revival)).flatten();
+        let judged = has_restarted.then(|| copies::without_depleted_master(revival, withheld)).flatten();
         let revival = judged.as_ref().unwrap_or(revival);
         let Selection { chosen, mut doubts } = copies::select(revival, &shard, kept_files);
         let is_permitted =

@@ -172,9 +172,8 @@ fn replicas_refuse_an_empty_master_until_the_operator_accepts_it() -> Result<()>
     Ok(())
 }
 
-#[test]
-fn replicas_refuse_a_master_that_has_lost_most_keys_to_an_old_snapshot_and_the_rollback_restores_them()
--> Result<()> {
+/// Returns an upgraded site, and its master, which has restarted from a snapshot without most keys.
+fn with_depleted_master() -> Result<(Site, usize)> {
     let mut site = trio(&RELEASES, "save 900 1\n")?;
     site.init(&[], "")?;
     site.upgrade("start --to redis-8.0")?;
@@ -190,12 +189,33 @@ fn replicas_refuse_a_master_that_has_lost_most_keys_to_an_old_snapshot_and_the_r
     master.start(RELEASES[1], &[])?;
     await_text(&site, "upgrade status", "[empty-master]")?;
     ensure!(replica.ask::<u8>("GET unsaved-19")? == 1);
+    Ok((site, at))
+}
 
-    master.stop()?;
+fn assert_rollback_restores_the_keys(site: &Site) -> Result<()> {
     let roll_back = |options: &str| site.segue(0, &format!("upgrade rollback --wait --timeout 9m {options}"));
-    assert_fails_with(roll_back("--force"), &["it has restarted, and has ", " keys against "])?;
+    assert_fails_with(roll_back("--force"), &["it has restarted without the data of ", " keys against "])?;
     roll_back("--accept-losses")?;
     site.nodes.iter().try_for_each(|node| await_key(node, "unsaved-19"))
+}
+
+#[test]
+fn replicas_refuse_a_master_that_has_lost_most_keys_to_an_old_snapshot_and_the_rollback_restores_them()
+-> Result<()> {
+    let (site, at) = with_depleted_master()?;
+    site.nodes[at].stop()?;
+    assert_rollback_restores_the_keys(&site)
+}
+
+#[test]
+fn a_rollback_replaces_such_a_master_while_it_serves_and_keeps_its_new_writes() -> Result<()> {
+    let (site, at) = with_depleted_master()?;
+    let master = &site.nodes[at];
+    (0..99).try_for_each(|number| master.ask::<()>(&format!("SET since-restart-{number} 1")))?;
+    assert_rollback_restores_the_keys(&site)?;
+    let kept = std::fs::read(master.dir.join("kept-by-rollback-1/dump.rdb"))?;
+    ensure!(String::from_utf8_lossy(&kept).contains("since-restart-98"));
+    Ok(())
 }
 
 /// Starts an upgrade that pauses after the switchover, because the old master can't be upgraded. Returns the new master's index.

@@ -62,6 +62,12 @@ fn holds_last_value(directory: &Path) -> Result<bool> {
     Ok(false)
 }
 
+fn keeps_last_value(result: &Value) -> bool {
+    let of_nodes = result["kept_files"].as_object().into_iter().flat_map(|kept| kept.values());
+    let mut directories = of_nodes.filter_map(Value::as_array).flatten().filter_map(Value::as_str);
+    directories.any(|directory| holds_last_value(Path::new(directory)).unwrap_or_default())
+}
+
 #[test]
 fn a_write_that_only_the_replicas_have_is_served_or_kept() -> Result<()> {
     for replicas_crash in [false, true] {
@@ -85,32 +91,29 @@ fn a_write_that_only_the_replicas_have_is_served_or_kept() -> Result<()> {
             roll_back(&site, " --accept-losses")?;
         }
         let result = site.status()?["data"].take();
-        let kept = result["kept_files"].as_object().context("no result")?;
-        let mut directories = kept.values().filter_map(Value::as_array).flatten().filter_map(Value::as_str);
-        let is_kept = directories.any(|directory| holds_last_value(Path::new(directory)).unwrap_or_default());
         let is_served = master(&site)?.ask::<bool>("EXISTS last")?;
-        ensure!(is_served || is_kept && result["loss"] == "unknown", "{result}");
+        ensure!(is_served || keeps_last_value(&result) && result["loss"] == "unknown", "{result}");
     }
     Ok(())
 }
 
 #[test]
-fn a_master_that_a_supervisor_restarts_on_its_log_casts_doubt_on_the_rollback() -> Result<()> {
+fn replicas_keep_their_files_before_they_sync_from_a_master_that_has_restarted_on_its_log() -> Result<()> {
     let site = upgraded_with_logs()?;
     let failing = master(&site)?;
     redis::pipe()
         .add_command(command!("CONFIG", "SET", "appendonly", "no").clone())
         .add_command(command!("SET", "last", LAST_VALUE).clone())
+        .add_command(command!("WAIT", 2, 0).clone())
         .exec(&mut failing.connect()?)?;
     failing.crash()?;
     failing.start("redis-8.0", &[])?;
     site.await_links()?;
 
     let result = site.upgrade("rollback")?;
-    ensure!(
-        result.contains("restarted as master") && site.status()?["data"]["loss"] == "unknown",
-        "{result}"
-    );
+    ensure!(result.contains("restarted as master"), "{result}");
+    let result = site.status()?["data"].take();
+    ensure!(keeps_last_value(&result) && result["loss"] == "unknown", "{result}");
     Ok(())
 }
 

@@ -1,0 +1,107 @@
+//! Acts on the syncs that a relay refuses after a master's restart, because they would destroy a replica's newer data.
+//!
+//! The relay that carries the link may be the master's or the replica's, so either sidecar reports the refusal.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use segue_core::PeerName;
+use segue_relay::unfit_master;
+use segue_upgrade::{
+    roles::divergence::{DivergedCopy, Keeping},
+    rollback::{outages::ServerReport, queries::RepairQueries},
+    state::proposal::Proposal,
+    transaction::{Phase, Transaction},
+};
+
+use super::{Round, report_about};
+use crate::node::change::{is_rolling_back, restarts_server};
+
+/// Replicas retry every second, so an older refusal no longer applies.
+const REFUSAL_AGE_MAX: Duration = Duration::from_secs(3);
+
+/// Returns the replicas whose sidecars would keep their files before a sync from a master that has restarted, each with that master.
+///
+/// That happens once in an upgrade, so that a crash loop can't fill the disk, and a failed attempt doesn't hold the sync.
+pub fn protected_replicas(transaction: &Transaction) -> BTreeMap<PeerName, PeerName> {
+    let topology = &transaction.topology;
+    let Some(repairs) = transaction.repairs().filter(|_| transaction.phase != Phase::Finalizing) else {
+        return BTreeMap::new();
+    };
+    let may_keep = |node: &&PeerName| {
+        topology.answers(node) && repairs.diverged.get(*node).is_none_or(|copy| copy.keeping == Keeping::Due)
+    };
+    let with_master = |node: &PeerName| {
+        let master = topology.master_of(node).filter(|master| *master != node)?;
+        (!restarts_server(transaction, master)).then(|| (node.clone(), master.clone()))
+    };
+    transaction.nodes.keys().filter(may_keep).filter_map(with_master).collect()
+}
+
+impl Round<'_> {
+    pub(super) async fn report_withheld_syncs(&self) {
+        let Self { node, transaction, .. } = self;
+        let topology = &transaction.topology;
+        for refusal in node.relay.refused_peers(REFUSAL_AGE_MAX) {
+            let Some(peer) = refusal.peer.as_deref().map(PeerName::from) else { continue };
+            let replica = if topology.is_master(&node.name) { &peer } else { &node.name };
+            let Some(master) = topology.master_of(replica).filter(|master| *master != replica) else {
+                continue;
+            };
+            match &*refusal.reason {
+                unfit_master::UNKEPT => self.ask_to_keep(replica, master).await,
+                unfit_master::EMPTY => self.report_depleted(replica, master).await,
+                _ => {}
+            }
+        }
+        self.withdraw_refusal().await;
+    }
+
+    async fn ask_to_keep(&self, replica: &PeerName, master: &PeerName) {
+        let Self { node, mesh, driver, transaction, .. } = self;
+        let recorded = transaction.repairs().and_then(|repairs| repairs.diverged.get(replica));
+        if recorded.is_some_and(|copy| copy.keeping != Keeping::Due) {
+            return;
+        }
+        let status = node.query_status(*driver, replica).await;
+        let Some(status) = status.filter(|status| !status.link_up && !status.loading) else { return };
+        let position = (status.replication_id.clone(), status.position().rank());
+        if recorded.is_none_or(|copy| copy.position != position) {
+            let copy = DivergedCopy { position, master: master.clone(), keeping: Keeping::Due };
+            let request = Proposal::Diverged { transaction: transaction.id, node: replica.clone(), copy };
+            let _repeated_in_the_next_round = mesh.propose(request).await;
+        }
+    }
+
+    /// A replica that was a second master may be refused too, so this needs a restart of the master.
+    async fn report_depleted(&self, replica: &PeerName, master: &PeerName) {
+        let Self { mesh, transaction, .. } = self;
+        let is_news = transaction.repairs().is_some_and(|repairs| {
+            repairs.restarted_masters.contains(master) && repairs.withheld.get(replica) != Some(master)
+        });
+        if is_news && transaction.topology.members.get(replica).is_some_and(|view| !view.in_sync) {
+            report_about(replica, mesh, transaction, ServerReport::Withheld(Some(master.clone()))).await;
+        }
+    }
+
+    /// Reports that this node's server is no longer kept from its master.
+    async fn withdraw_refusal(&self) {
+        let Self { node, transaction, .. } = self;
+        let is_recorded =
+            transaction.repairs().is_some_and(|repairs| repairs.withheld.contains_key(&node.name));
+        let is_over =
+            || node.sightings.lock().last.as_ref().is_some_and(|(own, _)| own.link_up || own.is_master);
+        if is_recorded && is_over() {
+            self.report(ServerReport::Withheld(None)).await;
+        }
+    }
+
+    /// Returns whether the rollback needs a replica that is refused a sync, because this master has restarted without its data.
+    pub(super) fn is_depleted(&self) -> bool {
+        let Self { node, transaction, .. } = self;
+        let is_withheld = |(replica, master): (&PeerName, &PeerName)| {
+            *master == node.name && transaction.topology.answers(replica)
+        };
+        is_rolling_back(transaction)
+            && transaction.repairs().is_some_and(|repairs| repairs.withheld.iter().any(is_withheld))
+    }
+}
