@@ -48,7 +48,7 @@ pub struct Node {
     pub dir: PathBuf,
     pub password: Option<&'static str>,
     /// Path of the config file for this node's sidecar.
-    config: String,
+    pub config: String,
     /// Whether the server and its sidecar run as [`USER`] instead of the caller.
     has_own_user: bool,
 }

@@ -255,8 +255,15 @@ impl HandOver<'_> {
         let to = self.state.lock().successor.clone();
         let to = to.ok_or_else(|| StepError::not_yet("no replica that may become master is in sync"))?;
         driver.directory.share_login(&to);
-        if read(&self.options_of(&to)).await.is_ok_and(|target| target.get("run_id") == before.get("run_id"))
-        {
+        let target = read(&self.options_of(&to)).await.ok();
+        let is_target = |server: &Info| {
+            target.as_ref().is_some_and(|target| target.get("run_id") == server.get("run_id"))
+        };
+        // The master may list it under an announced address, such as its sidecar's. It would then be pointed at itself.
+        for (address, _) in replicas.iter_mut().filter(|(_, replica)| is_target(replica)) {
+            address.clone_from(&to);
+        }
+        if is_target(before) {
             return Err(StepError::failed(format!(
                 "{to} leads to the master itself: specify a replica with --to"
             )));

@@ -409,6 +409,22 @@ fn the_roles_after_a_hand_over_survive_a_restart() -> Result<()> {
 }
 
 #[test]
+fn a_hand_over_recognizes_a_successor_that_announces_its_sidecar_s_port() -> Result<()> {
+    let mut site = trio(&RELEASES, "")?;
+    site.init(&[], "")?;
+    let successor = &site.nodes[1];
+    let config: toml::Table = fs::read_to_string(&successor.config)?.parse()?;
+    let link = config["link"][0]["listen"].as_str().context("no link")?.parse::<std::net::SocketAddr>()?;
+    successor.ask::<()>(&format!("CONFIG SET replica-announce-port {}", link.port()))?;
+    successor.ask::<()>("CLIENT KILL TYPE master")?;
+    site.await_links()?;
+
+    site.segue(0, &format!("hand-over --to {}", successor.address()))?;
+    assert_eq!(site.masters(), [1]);
+    Ok(())
+}
+
+#[test]
 fn a_hand_over_leaves_configs_with_an_included_user_loadable() -> Result<()> {
     let site = site(&RELEASES, 3, "include users.conf\n")?;
     for node in &site.nodes {
