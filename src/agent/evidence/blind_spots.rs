@@ -114,8 +114,9 @@ impl BlindSpots {
         self.own_orders = if has_restarted { 0 } else { self.own_orders - own_orders };
         // The sidecar reports a second master that it demotes itself.
         let has_ended_stray = was_stray && own_orders == 0 && (has_restarted || !trace.is_master);
-        let promotions = u64::from(trace.is_master && !last.is_master);
-        let has_signs_of_promotion = has_ended_stray || orders - own_orders >= ROUND_TRIP_ORDERS + promotions;
+        let role_changes = u64::from(trace.is_master != last.is_master);
+        let has_signs_of_promotion =
+            has_ended_stray || orders - own_orders >= ROUND_TRIP_ORDERS + role_changes;
         let is_rightful_master = last.is_master && !was_stray && trace.is_master;
         // In a gap, a master may also have crashed just before or after the restart by its own steps.
         self.is_restart_pending |= has_restarted && is_rightful_master;
@@ -177,6 +178,16 @@ mod tests {
         for (orders, expected) in [(2, NOTHING), (3, PROMOTION)] {
             let master = RoleTrace { is_master: true, ..replica("a", orders) };
             assert_eq!(missed([&replica("a", 0), &master], Gap), expected);
+        }
+    }
+
+    #[test]
+    fn a_hand_over_s_two_commands_leave_no_room_for_a_promotion_of_the_old_master() {
+        for (orders, expected) in [(2, NOTHING), (3, PROMOTION)] {
+            let mut spots = BlindSpots::default();
+            spots.observe(&RoleTrace { is_master: true, ..replica("a", 0) }, Calm, true);
+            spots.observe(&replica("a", orders), Calm, false);
+            assert_eq!(spots.missed, expected);
         }
     }
 
