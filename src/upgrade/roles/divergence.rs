@@ -128,6 +128,15 @@ pub fn are_writes_settled(transaction: &Transaction, node: &PeerName, history: &
 }
 
 impl Transaction {
+    /// Returns a replica that is waiting for its files to be kept. After `finalize`, nothing would hold its sync.
+    pub(crate) fn replica_to_keep(&self) -> Option<&PeerName> {
+        let repairs = self.repairs().filter(|_| !self.waives(CauseCode::UNKEPT_WRITES))?;
+        let is_waiting = |(node, copy): &(&PeerName, &DivergedCopy)| {
+            copy.keeping == Keeping::Due && self.topology.members.get(*node).is_some_and(|view| !view.in_sync)
+        };
+        repairs.diverged.iter().find(is_waiting).map(|(node, _)| node)
+    }
+
     /// Returns whether the operator has accepted the loss of a node's data that can't be kept. A second master's may also hold up a
     /// revival, whose message has another waiver, so either one is enough.
     pub(crate) fn gives_up_unkept_data(&self, node: &PeerName) -> bool {
@@ -190,5 +199,39 @@ impl State {
         repairs.diverged.insert(node.clone(), copy);
         self.journal(at, Some(node), None, Line::Notice(&notice));
         EntryResponse::Done
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use segue_api::agreement::StateMachine;
+
+    use super::*;
+    use crate::{
+        plan::Command,
+        rollback::{consent::tests::upgraded, repairs::Repairs},
+        state::Entry,
+    };
+
+    #[test]
+    fn finalize_is_refused_while_a_replica_keeps_its_files() {
+        for (keeping, is_refused) in [(Keeping::Due, true), (Keeping::Failed(String::new()), false)] {
+            let mut upgrade = upgraded();
+            let master = upgrade.topology.master().unwrap().clone();
+            let (replica, view) =
+                upgrade.topology.members.iter_mut().find(|(node, _)| **node != master).unwrap();
+            view.in_sync = false;
+            let diverged =
+                [(replica.clone(), DivergedCopy { position: (String::new(), 0), master, keeping })].into();
+            upgrade.observed.as_mut().unwrap().repairs = Some(Repairs { diverged, ..Repairs::default() });
+            let mut state = State::default();
+            state.transaction = Some(upgrade);
+            let response = state.apply(Entry::Command {
+                who: "operator".to_owned(),
+                command: Command::Finalize,
+                at: Timestamp(0),
+            });
+            assert_eq!(matches!(response, EntryResponse::Rejected(_)), is_refused, "{response:?}");
+        }
     }
 }
