@@ -169,8 +169,10 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
         let nodes = names(&closing.awaited);
         reasons.push((DataLoss::Unknown, format!("{nodes} couldn't be checked at the end of the rollback")));
     }
-    if !repairs.unkept.is_empty() {
-        let nodes = names(repairs.unkept.keys());
+    let diverged = repairs.diverged.iter().filter(|(_, copy)| !copy.is_kept()).map(|(node, _)| node);
+    let unkept: BTreeSet<_> = repairs.unkept.keys().chain(diverged).collect();
+    if !unkept.is_empty() {
+        let nodes = names(unkept);
         reasons.push((
             DataLoss::Unknown,
             format!("the data of {nodes} may have been newer, and couldn't be kept"),

@@ -59,12 +59,15 @@ impl<'a> CopyKeeper<'a> {
             return Err("the server no longer answers with that data".to_owned());
         }
         let directory = files::keep_running(node, upkeep, transaction).await?;
-        tracing::warn!(directory, "the server may have writes that the master lacks, so its files are kept");
         if is_unchanged().await {
+            tracing::warn!(
+                directory,
+                "the server may have writes that the master lacks, so its files are kept"
+            );
             Ok(directory)
         } else {
             Err(format!(
-                "the server no longer answered with that data after its files were kept in {directory}"
+                "the server has synced or stopped meanwhile, so don't rely on the files in {directory}"
             ))
         }
     }

@@ -154,6 +154,12 @@ impl FailureControl for RedisDriver {
     }
 
     async fn save(&self) -> Result<(), DriverError> {
+        // A save that has begun earlier may lack the last writes. A rewrite that is only scheduled may stay so for good.
+        let is_busy =
+            |info: Info| info.is_set("rdb_bgsave_in_progress") || info.is_set("aof_rewrite_in_progress");
+        while is_busy(self.on_own(async |mut own| own.info().await).await?) {
+            sleep(SAVE_POLL_PERIOD).await;
+        }
         self.on_own(async |mut own| own.ask::<String>(&redis::cmd("BGSAVE")).await).await?;
         loop {
             sleep(SAVE_POLL_PERIOD).await;
