@@ -16,6 +16,8 @@ pub struct Agreed {
     pub deposed_master: Option<PeerName>,
     /// The replicas that keep their files before they sync from a master that has restarted, each with its master.
     pub protected_replicas: BTreeMap<PeerName, PeerName>,
+    /// The replicas whose data a rollback has kept in files and given up, each with the master that it has restored.
+    pub superseded_replicas: BTreeMap<PeerName, PeerName>,
     pub releases: BTreeMap<PeerName, Release>,
     pub accepts_losses: bool,
 }
@@ -41,6 +43,7 @@ impl Links for Sidecar {
         self.0.directory().set_reported_releases(agreed.releases.into_iter().collect());
         self.0.set_deposed_master(agreed.deposed_master);
         self.0.protect_replicas(agreed.protected_replicas);
+        self.0.supersede_replicas(agreed.superseded_replicas);
         self.0.accept_losses(agreed.accepts_losses);
     }
 

@@ -37,6 +37,25 @@ pub fn protected_replicas(transaction: &Transaction) -> BTreeMap<PeerName, PeerN
     transaction.nodes.keys().filter(may_keep).filter_map(with_master).collect()
 }
 
+/// Returns the replicas whose data the rollback has kept in files, each with the master that it has restored from another copy.
+///
+/// Such a replica may have far more keys than its master, which a relay would otherwise mistake for a loss of that master's data.
+pub fn superseded_replicas(transaction: &Transaction) -> BTreeMap<PeerName, PeerName> {
+    let Some(repairs) = transaction.repairs() else { return BTreeMap::new() };
+    let is_restored = |master: &&PeerName| {
+        repairs.revived.contains_key(*master)
+            && !repairs.restarted_masters.contains(*master)
+            && transaction.revival_of(master).is_none()
+            && !restarts_server(transaction, master)
+    };
+    let with_master = |node: &PeerName| {
+        let master = transaction.topology.master_of(node).filter(is_restored)?;
+        Some((node.clone(), master.clone()))
+    };
+    let kept = repairs.kept_files.keys().filter(|node| !repairs.files_to_keep.contains(*node));
+    kept.filter_map(with_master).collect()
+}
+
 impl Round<'_> {
     pub(super) async fn report_withheld_syncs(&self) {
         let Self { node, transaction, .. } = self;

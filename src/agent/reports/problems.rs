@@ -8,11 +8,13 @@ use std::{
 
 use parking_lot::Mutex;
 use segue_api::{
+    RefusalStatus,
     cause_code::CauseCode,
     upgrade::{NodeProblem, PROBLEMS_MAX, UpgradeNode},
 };
 use segue_consensus::ConsensusStatus;
 use segue_core::PeerName;
+use segue_relay::unfit_master;
 use segue_store::driver::StoreStatus;
 use segue_upgrade::state::State;
 
@@ -21,6 +23,8 @@ use crate::{PERIOD, environment::host::Rules, mesh::report::ReceivedReport, node
 
 /// How long a refused link stays in the report. A replica whose link was refused retries within a minute.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(60);
+/// The same for a sync from a restarted master, which is retried every second. That advice is wrong once another master serves.
+const HELD_SYNC_AGE_MAX: Duration = Duration::from_secs(5);
 /// Maximum age of a report that is shown to operators. It is generous because non-leaders receive reports later than the leader
 /// does.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(30);
@@ -105,7 +109,7 @@ impl Reporter {
             peer: None,
             detail,
         });
-        let refused = self.node.relay.refused_peers(REFUSAL_AGE_MAX).into_iter().map(|refusal| NodeProblem {
+        let refused = self.current_refusals().into_iter().map(|refusal| NodeProblem {
             reason: refusal.reason,
             peer: refusal.peer,
             detail: refusal.detail.chars().take(DETAIL_CHARS_MAX).collect(),
@@ -145,6 +149,15 @@ impl Reporter {
             .chain(self.sources.outside_replicas.notices())
             .take(PROBLEMS_MAX)
             .collect()
+    }
+
+    fn current_refusals(&self) -> Vec<RefusalStatus> {
+        let is_held_sync =
+            |refusal: &RefusalStatus| [unfit_master::EMPTY, unfit_master::UNKEPT].contains(&&*refusal.reason);
+        let mut refusals = self.node.relay.refused_peers(REFUSAL_AGE_MAX);
+        refusals.retain(|refusal| !is_held_sync(refusal));
+        refusals.extend(self.node.relay.refused_peers(HELD_SYNC_AGE_MAX).into_iter().filter(is_held_sync));
+        refusals
     }
 
     /// Reports a master whose failing saves may hold up the rollback, and which has no log from which it could restart.

@@ -1,6 +1,6 @@
 //! What the steps do differently when servers have failed. A copy of the data is given up only while a master is seen to serve.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use segue_api::{cause_code::CauseCode, code::Code};
 use segue_hosts::helper::{Task, WARNING};
@@ -9,7 +9,7 @@ use segue_store::{
     control::DataPlan,
     driver::StoreStatus,
     failure::{Presence, StoredData},
-    upkeep::{Adapter, Upkeep},
+    upkeep::{Adapter, Restart, Upkeep},
 };
 use segue_upgrade::{
     compat::{Feature, FormatRules},
@@ -30,6 +30,9 @@ use crate::{
     node::change::is_rolling_back,
     roles::keeping,
 };
+
+/// How long a master's writes stay paused if this sidecar dies just before it kills that server.
+const KILL_TIME_MAX: Duration = Duration::from_secs(30);
 
 fn recovering() -> StepError {
     StepError::waits(CauseCode::ROLES_UNSETTLED, "the server has come back by itself")
@@ -66,7 +69,10 @@ impl StepContext<'_> {
         if !run.hook_done {
             let needs_kill = self.prepare_revival_stop(revival, upkeep, run).await?;
             self.touch(run).await?;
-            if needs_kill {
+            let is_serving = revival.copies.get(&self.node.name).is_some_and(DataCopy::is_serving);
+            if needs_kill && is_serving && !self.is_chosen() {
+                self.save_and_kill(upkeep, run).await?;
+            } else if needs_kill {
                 self.kill(upkeep, run).await?;
             }
             self.run_stop(run).await?;
@@ -264,15 +270,6 @@ impl StepContext<'_> {
         if is_failing && own.is_master && !self.is_chosen() && !was_serving {
             return Err(self.withdraw_choice(revival, "the server accepts writes again").await);
         }
-        if is_failing
-            && own.is_master
-            && !self.is_chosen()
-            && !has_log
-            && let Err(error) = self.node.while_saving(upkeep.save()).await
-        {
-            run.output
-                .push(format!("{WARNING}the writes since the server's last snapshot can't be kept: {error}"));
-        }
         if !self.is_chosen() || has_log && is_failing {
             return Ok(is_failing);
         }
@@ -289,6 +286,13 @@ impl StepContext<'_> {
         let Some((copy, led_at)) = copy.zip(led_at) else { return false };
         let compared_at = Timestamp(revival.began_at_ms.max(copy.silent_since_ms.unwrap_or_default()));
         compared_at.after(self.node.clock.uptime().saturating_sub(led_at)) < self.mesh.now()
+    }
+
+    /// Kills a master whose copy is to be kept, once its files have every write. A failure of that must not hold up the revival.
+    async fn save_and_kill(&self, upkeep: &dyn Upkeep, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let restart = Restart { to: None, adapter: Adapter::BuiltIn, accepts_losses: true, is_waived: true };
+        let kill = Box::pin(self.kill(upkeep, run));
+        self.node.while_saving(upkeep.stop_only_copy(&restart, KILL_TIME_MAX, kill)).await
     }
 
     async fn kill(&self, upkeep: &dyn Upkeep, run: &mut StepRun<'_>) -> Result<(), StepError> {

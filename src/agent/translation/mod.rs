@@ -9,7 +9,7 @@ use segue_upgrade::{state::State, steps::Step, transaction::Transaction};
 
 use crate::{
     environment::links::{Agreed, Links},
-    failures::withheld::protected_replicas,
+    failures::withheld::{protected_replicas, superseded_replicas},
     mesh::Mesh,
     node::{Node, TranslationObstacles},
 };
@@ -27,12 +27,12 @@ pub async fn run(node: &Node, mesh: &Mesh, links: &dyn Links, on_change: impl Fn
             .nodes
             .values()
             .filter_map(|node| Some((node.node.clone(), node.release.as_ref()?.parse().ok()?)));
+        let informed = informed_transaction(mesh, &state);
         links.inform(Agreed {
             master: agreed_master(mesh, &state),
             deposed_master: state.deposed_master().cloned(),
-            protected_replicas: informed_transaction(mesh, &state)
-                .map(protected_replicas)
-                .unwrap_or_default(),
+            protected_replicas: informed.map(protected_replicas).unwrap_or_default(),
+            superseded_replicas: informed.map(superseded_replicas).unwrap_or_default(),
             releases: releases.collect(),
             accepts_losses: state.running().is_some_and(Transaction::accepts_losses),
         });

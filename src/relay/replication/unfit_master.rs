@@ -33,8 +33,26 @@ pub(crate) struct UnfitMasters {
     empty: Mutex<HashMap<PeerName, Dataset>>,
     deposed: Mutex<Option<PeerName>>,
     agreed: Mutex<Option<PeerName>>,
-    /// The time since which each pair of a replica and its master has been protected.
-    protected: Mutex<HashMap<(PeerName, PeerName), Instant>>,
+    protected: Pairs,
+    superseded: Pairs,
+}
+
+/// Replicas with their masters, and the time since which each pair has been listed.
+#[derive(Debug, Default)]
+struct Pairs(Mutex<HashMap<(PeerName, PeerName), Instant>>);
+
+impl Pairs {
+    fn set(&self, masters: BTreeMap<PeerName, PeerName>) {
+        let mut pairs = self.0.lock();
+        pairs.retain(|(replica, master), _| masters.get(replica) == Some(master));
+        for pair in masters {
+            pairs.entry(pair).or_insert_with(Instant::now);
+        }
+    }
+
+    fn listed_for(&self, replica: &PeerName, master: &PeerName) -> Option<Duration> {
+        self.0.lock().get(&(replica.clone(), master.clone())).map(Instant::elapsed)
+    }
 }
 
 impl UnfitMasters {
@@ -53,23 +71,29 @@ impl RelayContext {
     /// Sets the replicas that must keep their files before they sync, should their master restart from now on.
     #[doc(hidden)]
     pub fn protect_replicas(&self, masters: BTreeMap<PeerName, PeerName>) {
-        let mut protected = self.unfit_masters.protected.lock();
-        protected.retain(|(replica, master), _| masters.get(replica) == Some(master));
-        for pair in masters {
-            protected.entry(pair).or_insert_with(Instant::now);
-        }
+        self.unfit_masters.protected.set(masters);
     }
+
+    /// Sets the replicas that may sync whatever data they have, unless their master restarts from now on.
+    #[doc(hidden)]
+    pub fn supersede_replicas(&self, masters: BTreeMap<PeerName, PeerName>) {
+        self.unfit_masters.superseded.set(masters);
+    }
+}
+
+fn has_started_within(uptime: Duration, period: Duration) -> bool {
+    uptime.saturating_add(UPTIME_ERROR_MAX) <= period
 }
 
 /// Returns whether a master with this uptime has started under protection, and recently enough for its replica to wait.
 fn is_keeping_due(uptime: Duration, protected_for: Duration) -> bool {
-    uptime.saturating_add(UPTIME_ERROR_MAX) <= protected_for && uptime <= KEEPING_TIME_MAX
+    has_started_within(uptime, protected_for) && uptime <= KEEPING_TIME_MAX
 }
 
 /// Returns the label and the explanation for refusing a replica's sync request, if a full sync would destroy newer data.
 pub(crate) async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static str, String)> {
     let directory = &context.directory;
-    let UnfitMasters { empty, deposed, agreed, protected } = &context.unfit_masters;
+    let UnfitMasters { empty, deposed, agreed, protected, superseded } = &context.unfit_masters;
     let peer = link.peer(directory.own_name());
     let Some(release) = context.sessions.translation.governing_pin(peer.as_ref()) else {
         empty.lock().clear();
@@ -104,20 +128,29 @@ pub(crate) async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'st
         return Some((RESTARTED, detail));
     }
 
-    let was_empty = empty.lock().get(&master).is_some_and(|empty| offered.descends_from(empty));
+    let superseded_for = superseded.listed_for(&replica, &master);
+    if superseded_for.is_some_and(|period| !has_started_within(offered.uptime, period)) {
+        return None;
+    }
+
+    let first_keys =
+        empty.lock().get(&master).filter(|empty| offered.descends_from(empty)).map(|empty| empty.keys);
+    let was_empty = first_keys.is_some();
     // A snapshot gives a restarted master an earlier history, as a promotion does, so only its origin tells them apart.
     let may_be_outdated = own.is_ahead_of(&offered) && own.dwarfs_restarted(&offered);
     let is_outdated = may_be_outdated
         && directory.is_master(&master).await
         && directory.origin(&master).await.has_configured_role;
     if !(own.is_wiped_by(&offered) || is_outdated || was_empty && own.is_ahead_of(&offered)) {
-        let protected_for = protected.lock().get(&(replica.clone(), master.clone()))?.elapsed();
+        let protected_for = protected.listed_for(&replica, &master)?;
         let detail = format!(
             "{master} has restarted, and may lack writes of {replica}, which syncs once its files are kept"
         );
         return (own.is_ahead_of(&offered) && is_keeping_due(offered.uptime, protected_for))
             .then_some((UNKEPT, detail));
     }
+    // Its clients keep adding keys.
+    let offered = Dataset { keys: first_keys.unwrap_or(offered.keys), ..offered };
     // The replica may instead have been a second master, whose clients have written more than the rightful one has.
     let detail = format!(
         "{master} has come up without the data of {replica} (keys: {} against {}), which a full sync would delete; to accept that, run \

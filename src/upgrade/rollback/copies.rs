@@ -84,7 +84,7 @@ pub(super) fn without_depleted_master(
     })?;
     // The keys may also have been deleted while that replica had no link, so the operator gets the facts.
     let obstacle = Some(format!(
-        "it has restarted without the data of {node}, and now has {own_keys} keys against {keys} there"
+        "it has restarted without the data of {node}, and now has {own_keys} keys against {keys} there; its writes since then would be kept only in files"
     ));
     let mut judged = revival.clone();
     judged.copies.insert(revival.master.clone(), DataCopy { obstacle, ..own.clone() });

@@ -208,7 +208,7 @@ fn a_restarted_master_s_later_snapshot_is_not_chosen_if_it_has_lost_most_keys() 
         let chosen = select(&revival, &shard(), &KeptFiles::new()).chosen.unwrap();
         let doubt = describe_doubt(&revival, &shard(), Some(&chosen), &KeptFiles::new());
         assert_eq!(
-            doubt.contains("without the data of n2, and now has 49 keys against 100 there)"),
+            doubt.contains("without the data of n2, and now has 49 keys against 100 there;"),
             keys == 49,
             "{doubt}"
         );

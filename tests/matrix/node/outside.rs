@@ -211,10 +211,21 @@ fn replicas_refuse_a_master_that_has_lost_most_keys_to_an_old_snapshot_and_the_r
 fn a_rollback_replaces_such_a_master_while_it_serves_and_keeps_its_new_writes() -> Result<()> {
     let (site, at) = with_depleted_master()?;
     let master = &site.nodes[at];
-    (0..99).try_for_each(|number| master.ask::<()>(&format!("SET since-restart-{number} 1")))?;
+    master.ask::<()>("CONFIG SET rdbcompression no")?;
+    // The master that is restored then looks depleted in its turn.
+    (0..99).try_for_each(|number| master.ask::<()>(&format!("SET filler-{number} 1")))?;
+    let mut client = master.connect()?;
+    let writer = std::thread::spawn(move || {
+        let is_acknowledged = |number: &u32| {
+            std::thread::sleep(std::time::Duration::from_millis(5));
+            redis::cmd("SET").arg(format!("since-restart-{number}")).arg(1).exec(&mut client).is_ok()
+        };
+        (0..u32::MAX).take_while(is_acknowledged).last()
+    });
     assert_rollback_restores_the_keys(&site)?;
-    let kept = std::fs::read(master.dir.join("kept-by-rollback-1/dump.rdb"))?;
-    ensure!(String::from_utf8_lossy(&kept).contains("since-restart-98"));
+    let last = writer.join().unwrap().context("nothing was written")?;
+    let kept = fs::read(master.dir.join("kept-by-rollback-1/dump.rdb"))?;
+    ensure!(String::from_utf8_lossy(&kept).contains(&format!("since-restart-{last}")));
     Ok(())
 }
 
