@@ -107,7 +107,8 @@ impl Route {
 
     #[must_use]
     pub fn describe_failure(&self) -> String {
-        format!("{self} worked before, and now fails: {}", self.probed.failure.as_deref().unwrap_or_default())
+        let failure = self.probed.failure.as_deref().unwrap_or_default();
+        format!("{self} worked before, and now fails: {}", failure.trim_end_matches('.'))
     }
 }
 
