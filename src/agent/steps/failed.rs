@@ -291,6 +291,8 @@ impl StepContext<'_> {
     /// Kills a master whose copy is to be kept, once its files have every write. A failure of that must not hold up the revival.
     async fn save_and_kill(&self, upkeep: &dyn Upkeep, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let restart = Restart { to: None, adapter: Adapter::BuiltIn, accepts_losses: true, is_waived: true };
+        // The server doesn't answer while it saves, which is no hang.
+        self.steps.failures.is_stopping.store(true, Relaxed);
         let kill = Box::pin(self.kill(upkeep, run));
         self.node.while_saving(upkeep.stop_only_copy(&restart, KILL_TIME_MAX, kill)).await
     }
