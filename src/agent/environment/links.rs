@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use segue_api::{TranslationChange, TranslationStatus};
 use segue_core::{PeerName, Release};
-use segue_relay::{ChangeError, TermEnding};
+use segue_relay::{ChangeError, TermEnding, unfit_master::SyncRules};
 
 use super::relay::Sidecar;
 
@@ -14,10 +14,7 @@ pub struct Agreed {
     /// `None` if this sidecar may have missed a newer decision.
     pub master: Option<PeerName>,
     pub deposed_master: Option<PeerName>,
-    /// The replicas that keep their files before they sync from a master that has restarted, each with its master.
-    pub protected_replicas: BTreeMap<PeerName, PeerName>,
-    /// The replicas whose data a rollback has kept in files and given up, each with the master that it has restored.
-    pub superseded_replicas: BTreeMap<PeerName, PeerName>,
+    pub sync_rules: SyncRules,
     pub releases: BTreeMap<PeerName, Release>,
     pub accepts_losses: bool,
 }
@@ -42,8 +39,7 @@ impl Links for Sidecar {
         self.0.set_agreed_master(agreed.master);
         self.0.directory().set_reported_releases(agreed.releases.into_iter().collect());
         self.0.set_deposed_master(agreed.deposed_master);
-        self.0.protect_replicas(agreed.protected_replicas);
-        self.0.supersede_replicas(agreed.superseded_replicas);
+        self.0.set_sync_rules(agreed.sync_rules);
         self.0.accept_losses(agreed.accepts_losses);
     }
 

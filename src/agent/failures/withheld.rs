@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use segue_core::PeerName;
-use segue_relay::unfit_master;
+use segue_relay::unfit_master::{self, SyncRules};
 use segue_upgrade::{
     roles::divergence::{DivergedCopy, Keeping},
     rollback::{outages::ServerReport, queries::RepairQueries},
@@ -19,10 +19,21 @@ use crate::node::change::{is_rolling_back, restarts_server};
 /// Replicas retry every second, so an older refusal no longer applies.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(3);
 
+/// Returns the rules for the relay. Unless this sidecar `is_informed` of the latest decisions, it only upholds earlier refusals.
+pub fn sync_rules(running: Option<&Transaction>, is_informed: bool) -> SyncRules {
+    let informed = running.filter(|_| is_informed);
+    let repairs = running.and_then(RepairQueries::repairs);
+    SyncRules {
+        protected: informed.map(protected_replicas).unwrap_or_default(),
+        withheld: repairs.map(|repairs| repairs.withheld.clone()).unwrap_or_default(),
+        superseded: informed.map(superseded_replicas).unwrap_or_default(),
+    }
+}
+
 /// Returns the replicas whose sidecars would keep their files before a sync from a master that has restarted, each with that master.
 ///
 /// That happens once in an upgrade, so that a crash loop can't fill the disk, and a failed attempt doesn't hold the sync.
-pub fn protected_replicas(transaction: &Transaction) -> BTreeMap<PeerName, PeerName> {
+fn protected_replicas(transaction: &Transaction) -> BTreeMap<PeerName, PeerName> {
     let topology = &transaction.topology;
     let Some(repairs) = transaction.repairs().filter(|_| transaction.phase != Phase::Finalizing) else {
         return BTreeMap::new();
@@ -37,10 +48,11 @@ pub fn protected_replicas(transaction: &Transaction) -> BTreeMap<PeerName, PeerN
     transaction.nodes.keys().filter(may_keep).filter_map(with_master).collect()
 }
 
-/// Returns the replicas whose data the rollback has kept in files, each with the master that it has restored from another copy.
+/// Returns the replicas that the rollback is restarting, each with the master that it has restored from another copy.
 ///
 /// Such a replica may have far more keys than its master, which a relay would otherwise mistake for a loss of that master's data.
-pub fn superseded_replicas(transaction: &Transaction) -> BTreeMap<PeerName, PeerName> {
+/// The other replicas stay protected, because a reboot of the master's host may not have been reported yet.
+fn superseded_replicas(transaction: &Transaction) -> BTreeMap<PeerName, PeerName> {
     let Some(repairs) = transaction.repairs() else { return BTreeMap::new() };
     let is_restored = |master: &&PeerName| {
         repairs.revived.contains_key(*master)
@@ -52,8 +64,9 @@ pub fn superseded_replicas(transaction: &Transaction) -> BTreeMap<PeerName, Peer
         let master = transaction.topology.master_of(node).filter(is_restored)?;
         Some((node.clone(), master.clone()))
     };
-    let kept = repairs.kept_files.keys().filter(|node| !repairs.files_to_keep.contains(*node));
-    kept.filter_map(with_master).collect()
+    let is_given_up =
+        |node: &&PeerName| transaction.is_changing(node) && !repairs.files_to_keep.contains(*node);
+    transaction.nodes.keys().filter(is_given_up).filter_map(with_master).collect()
 }
 
 impl Round<'_> {
@@ -72,7 +85,7 @@ impl Round<'_> {
                 _ => {}
             }
         }
-        self.withdraw_refusal().await;
+        self.withdraw_refusals().await;
     }
 
     async fn ask_to_keep(&self, replica: &PeerName, master: &PeerName) {
@@ -102,15 +115,19 @@ impl Round<'_> {
         }
     }
 
-    /// Reports that this node's server is no longer kept from its master.
-    async fn withdraw_refusal(&self) {
-        let Self { node, transaction, .. } = self;
-        let is_recorded =
-            transaction.repairs().is_some_and(|repairs| repairs.withheld.contains_key(&node.name));
-        let is_over =
-            || node.sightings.lock().last.as_ref().is_some_and(|(own, _)| own.link_up || own.is_master);
-        if is_recorded && is_over() {
-            self.report(ServerReport::Withheld(None)).await;
+    /// Withdraws the refusals that involve this node's server once it has synced, or has been promoted.
+    async fn withdraw_refusals(&self) {
+        let Self { node, mesh, transaction, .. } = self;
+        let Some(repairs) = transaction.repairs() else { return };
+        let role = node.sightings.lock().last.as_ref().map(|(own, _)| (own.link_up, own.is_master));
+        let Some((has_synced, is_master)) = role else { return };
+        for (replica, master) in &repairs.withheld {
+            let is_replica_done = *replica == node.name && (has_synced || is_master);
+            // It has the right data again, and may become master once more while that replica is down.
+            let is_master_cured = *master == node.name && has_synced;
+            if is_replica_done || is_master_cured {
+                report_about(replica, mesh, transaction, ServerReport::Withheld(None)).await;
+            }
         }
     }
 

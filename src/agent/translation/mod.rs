@@ -9,7 +9,7 @@ use segue_upgrade::{state::State, steps::Step, transaction::Transaction};
 
 use crate::{
     environment::links::{Agreed, Links},
-    failures::withheld::{protected_replicas, superseded_replicas},
+    failures::withheld::sync_rules,
     mesh::Mesh,
     node::{Node, TranslationObstacles},
 };
@@ -27,12 +27,10 @@ pub async fn run(node: &Node, mesh: &Mesh, links: &dyn Links, on_change: impl Fn
             .nodes
             .values()
             .filter_map(|node| Some((node.node.clone(), node.release.as_ref()?.parse().ok()?)));
-        let informed = informed_transaction(mesh, &state);
         links.inform(Agreed {
             master: agreed_master(mesh, &state),
             deposed_master: state.deposed_master().cloned(),
-            protected_replicas: informed.map(protected_replicas).unwrap_or_default(),
-            superseded_replicas: informed.map(superseded_replicas).unwrap_or_default(),
+            sync_rules: sync_rules(state.running(), is_informed(mesh)),
             releases: releases.collect(),
             accepts_losses: state.running().is_some_and(Transaction::accepts_losses),
         });
@@ -61,14 +59,14 @@ pub fn own_settings(node: &Node, state: &State) -> Option<NodeSettings> {
     Some(NodeSettings { has_seen_manager, was_changed, refused_change, direct_link_remedy, ..settings })
 }
 
-/// Returns the running upgrade, unless this sidecar may have missed a newer decision.
-fn informed_transaction<'a>(mesh: &Mesh, state: &'a State) -> Option<&'a Transaction> {
-    state.running().filter(|_| mesh.is_current() && mesh.status().leader.is_some())
+/// Returns whether this sidecar can't have missed a newer decision.
+fn is_informed(mesh: &Mesh) -> bool {
+    mesh.is_current() && mesh.status().leader.is_some()
 }
 
 fn agreed_master(mesh: &Mesh, state: &State) -> Option<PeerName> {
-    let topology = &informed_transaction(mesh, state)?.topology;
-    if topology.has_shards() { None } else { topology.master().cloned() }
+    let topology = &state.running()?.topology;
+    if is_informed(mesh) && !topology.has_shards() { topology.master().cloned() } else { None }
 }
 
 async fn apply_pin(node: &Node, mesh: &Mesh, links: &dyn Links, state: &State) {

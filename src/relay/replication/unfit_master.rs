@@ -34,7 +34,19 @@ pub(crate) struct UnfitMasters {
     deposed: Mutex<Option<PeerName>>,
     agreed: Mutex<Option<PeerName>>,
     protected: Pairs,
+    withheld: Pairs,
     superseded: Pairs,
+}
+
+/// What the sidecars have agreed on about the syncs of replicas. Each one is listed with its master.
+#[derive(Default)]
+pub struct SyncRules {
+    /// These must keep their files before they sync, should their master restart from now on.
+    pub protected: BTreeMap<PeerName, PeerName>,
+    /// Their master has restarted without their data. That holds however it has grown or restarted since.
+    pub withheld: BTreeMap<PeerName, PeerName>,
+    /// These may sync whatever data they have, unless their master restarts from now on.
+    pub superseded: BTreeMap<PeerName, PeerName>,
 }
 
 /// Replicas with their masters, and the time since which each pair has been listed.
@@ -68,16 +80,11 @@ impl RelayContext {
         *self.unfit_masters.deposed.lock() = node;
     }
 
-    /// Sets the replicas that must keep their files before they sync, should their master restart from now on.
     #[doc(hidden)]
-    pub fn protect_replicas(&self, masters: BTreeMap<PeerName, PeerName>) {
-        self.unfit_masters.protected.set(masters);
-    }
-
-    /// Sets the replicas that may sync whatever data they have, unless their master restarts from now on.
-    #[doc(hidden)]
-    pub fn supersede_replicas(&self, masters: BTreeMap<PeerName, PeerName>) {
-        self.unfit_masters.superseded.set(masters);
+    pub fn set_sync_rules(&self, rules: SyncRules) {
+        self.unfit_masters.protected.set(rules.protected);
+        self.unfit_masters.withheld.set(rules.withheld);
+        self.unfit_masters.superseded.set(rules.superseded);
     }
 }
 
@@ -93,7 +100,7 @@ fn is_keeping_due(uptime: Duration, protected_for: Duration) -> bool {
 /// Returns the label and the explanation for refusing a replica's sync request, if a full sync would destroy newer data.
 pub(crate) async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static str, String)> {
     let directory = &context.directory;
-    let UnfitMasters { empty, deposed, agreed, protected, superseded } = &context.unfit_masters;
+    let UnfitMasters { empty, deposed, agreed, protected, withheld, superseded } = &context.unfit_masters;
     let peer = link.peer(directory.own_name());
     let Some(release) = context.sessions.translation.governing_pin(peer.as_ref()) else {
         empty.lock().clear();
@@ -135,12 +142,10 @@ pub(crate) async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'st
 
     let first_keys =
         empty.lock().get(&master).filter(|empty| offered.descends_from(empty)).map(|empty| empty.keys);
-    let was_empty = first_keys.is_some();
+    let was_empty = first_keys.is_some() || withheld.listed_for(&replica, &master).is_some();
     // A snapshot gives a restarted master an earlier history, as a promotion does, so only its origin tells them apart.
     let may_be_outdated = own.is_ahead_of(&offered) && own.dwarfs_restarted(&offered);
-    let is_outdated = may_be_outdated
-        && directory.is_master(&master).await
-        && directory.origin(&master).await.has_configured_role;
+    let is_outdated = may_be_outdated && directory.origin(&master).await.is_master_since_start;
     if !(own.is_wiped_by(&offered) || is_outdated || was_empty && own.is_ahead_of(&offered)) {
         let protected_for = protected.listed_for(&replica, &master)?;
         let detail = format!(

@@ -208,6 +208,20 @@ fn replicas_refuse_a_master_that_has_lost_most_keys_to_an_old_snapshot_and_the_r
 }
 
 #[test]
+fn replicas_keep_refusing_such_a_master_after_it_has_grown_and_restarted_again() -> Result<()> {
+    let (site, at) = with_depleted_master()?;
+    let master = &site.nodes[at];
+    // Only a rollback shows that the sidecars have agreed on the refusals.
+    assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 9m --force"), &[" keys against "])?;
+    (0..999).try_for_each(|number| master.ask::<()>(&format!("SET filler-{number} 1")))?;
+    master.stop()?;
+    master.start(RELEASES[1], &[])?;
+    // The probe may have a key too.
+    await_text(&site, "upgrade status", "(keys: 100")?;
+    assert_rollback_restores_the_keys(&site)
+}
+
+#[test]
 fn a_rollback_replaces_such_a_master_while_it_serves_and_keeps_its_new_writes() -> Result<()> {
     let (site, at) = with_depleted_master()?;
     let master = &site.nodes[at];

@@ -1,9 +1,10 @@
 //! Upgrades of a Redis Cluster with several shards.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use segue::upgrade::topology::SMALL_NODES_MAX;
 use segue_lab::{
-    cluster::{Cluster, Plan},
+    child::wait_for,
+    cluster::{Cluster, Plan, SYNC_TIME_MAX},
     command,
     shard_writes::Writers,
 };
@@ -97,6 +98,25 @@ fn a_cluster_with_shards_goes_up_and_back_and_up_without_a_lost_write() -> Resul
     lab.assert_all_run("8.0.")?;
     println!("longest pause of a client: {:?}", writers.assert_nothing_lost()?);
     Ok(())
+}
+
+#[test]
+fn a_replica_refuses_a_shard_s_master_that_has_lost_most_keys_to_an_old_snapshot() -> Result<()> {
+    let lab = Cluster::start(Plan { bus_links: true, ..plan("redis-7.0") })?;
+    command(&lab, 0, &["start", "--to", "redis-8.0"])?;
+    lab.await_phase("upgraded")?;
+    let set = |number: u8| command!("SET", format!("{{a}}:{number}"), 1).clone();
+    let master = lab.masters().find(|site| site.connect().is_ok_and(|mut it| set(0).exec(&mut it).is_ok()));
+    let master = master.context("no master has the slot")?;
+    let mut client = master.connect()?;
+    command!("SAVE").exec(&mut client)?;
+    (1..20).try_for_each(|number| set(number).exec(&mut client))?;
+    command!("WAIT", 1, 0).exec(&mut client)?;
+
+    ensure!(master.kill());
+    master.run("start", "redis-8.0", None)?;
+    let is_refused = || Ok(lab.status()?.to_string().contains("empty-master").then_some(()));
+    wait_for(SYNC_TIME_MAX, is_refused)?.with_context(|| lab.logs())
 }
 
 /// A 6.0 replica's offsets diverge from its 8.0 master's, and the master's pings don't pass through a sidecar that knows both
