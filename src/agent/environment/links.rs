@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use segue_api::{TranslationChange, TranslationStatus};
 use segue_core::{PeerName, Release};
-use segue_relay::{ChangeError, TermEnding, unfit_master::SyncRules};
+use segue_relay::{
+    ChangeError, TermEnding,
+    unfit_master::{self, SyncRules},
+};
 
 use super::relay::Sidecar;
 
@@ -39,7 +42,7 @@ impl Links for Sidecar {
         self.0.set_agreed_master(agreed.master);
         self.0.directory().set_reported_releases(agreed.releases.into_iter().collect());
         self.0.set_deposed_master(agreed.deposed_master);
-        self.0.set_sync_rules(agreed.sync_rules);
+        unfit_master::set_rules(&self.0, agreed.sync_rules);
         self.0.accept_losses(agreed.accepts_losses);
     }
 

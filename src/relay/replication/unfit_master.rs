@@ -79,13 +79,13 @@ impl RelayContext {
     pub fn set_deposed_master(&self, node: Option<PeerName>) {
         *self.unfit_masters.deposed.lock() = node;
     }
+}
 
-    #[doc(hidden)]
-    pub fn set_sync_rules(&self, rules: SyncRules) {
-        self.unfit_masters.protected.set(rules.protected);
-        self.unfit_masters.withheld.set(rules.withheld);
-        self.unfit_masters.superseded.set(rules.superseded);
-    }
+/// Replaces the rules. A pair that stays listed keeps the time since which it has been.
+pub fn set_rules(context: &RelayContext, rules: SyncRules) {
+    context.unfit_masters.protected.set(rules.protected);
+    context.unfit_masters.withheld.set(rules.withheld);
+    context.unfit_masters.superseded.set(rules.superseded);
 }
 
 fn has_started_within(uptime: Duration, period: Duration) -> bool {
