@@ -12,7 +12,7 @@ use segue_lab::inited::{Node, Site};
 use super::{POLL_PERIOD, REPEATS, during, median, restart_by_hand};
 
 /// Lets the replicas finish what the upgrade has caused, as they would have long before a real rollback.
-const REST: Duration = Duration::from_secs(5);
+pub const REST: Duration = Duration::from_secs(5);
 
 pub fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
     let (mut plain, mut with_standby, mut without) = (Vec::new(), Vec::new(), Vec::new());
@@ -20,8 +20,10 @@ pub fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
         let master = *site.masters().first().context("no master")?;
         let [_, back] = restart_by_hand(site, (master + 1) % site.nodes.len(), from, to)?;
         plain.push(back.total());
-        with_standby.push(time_to_relief(site, &format!("start --to {to} --standby"))?);
-        without.push(time_to_relief(site, &format!("start --to {to}"))?);
+        for (times, options) in [(&mut with_standby, " --standby"), (&mut without, "")] {
+            let old = upgrade(site, &format!("start --to {to}{options}"))?;
+            times.push(time_to_relief(site, &old)?);
+        }
         let [plain, with_standby, without] = [&plain, &with_standby, &without].map(|times| times[round - 1]);
         println!(
             "round {round}: plain restart {plain:.1?}, with a standby {with_standby:.2?}, without {without:.1?}"
@@ -36,16 +38,22 @@ pub fn measure(site: &Site, from: &str, to: &str) -> Result<()> {
     Ok(())
 }
 
-fn time_to_relief(site: &Site, start: &str) -> Result<Duration> {
+/// Runs the `start` command, and returns the version from before it.
+pub fn upgrade(site: &Site, start: &str) -> Result<String> {
     site.await_links()?;
     site.await_sync()?;
     let old = version(&site.nodes[0])?;
     site.upgrade(start)?;
     site.await_links()?;
     thread::sleep(REST);
+    site.await_sync()?;
+    Ok(old)
+}
 
+pub fn time_to_relief(site: &Site, old: &str) -> Result<Duration> {
+    let roll_back = || site.segue(0, "upgrade rollback --wait --timeout 9m");
     let began_at = Instant::now();
-    let (relieved_at, _) = during(|is_over| await_write(site, &old, is_over), || site.upgrade("rollback"))?;
+    let (relieved_at, _) = during(|is_over| await_write(site, old, is_over), roll_back)?;
     Ok(relieved_at.context("the old release has accepted no write")? - began_at)
 }
 

@@ -1,6 +1,7 @@
 //! Upgrades and rolls back three nodes with millions of keys under write load, and compares each node's downtime with a plain
 //! restart.
 
+mod crash;
 mod packages;
 mod relief;
 mod single;
@@ -52,6 +53,9 @@ struct Arguments {
     /// Measure only the time from a rollback's command until the old release accepts a write, with and without a standby.
     #[arg(long, conflicts_with_all = ["single", "packages"])]
     relief: bool,
+    /// Measure only that time, but after all upgraded servers have been killed. They have append-only files.
+    #[arg(long, conflicts_with_all = ["single", "packages", "relief"])]
+    crash: bool,
     /// The binary to measure, instead of the one built from this tree.
     #[arg(long)]
     segue: Option<PathBuf>,
@@ -88,13 +92,16 @@ struct Observed {
 }
 
 fn main() -> Result<()> {
-    let Arguments { keys, from, to, writes, single, packages, relief, segue } = Arguments::parse();
+    let Arguments { keys, from, to, writes, single, packages, relief, crash, segue } = Arguments::parse();
     let segue = std::path::absolute(segue.map_or_else(build::sidecar, Ok)?)?;
     if let Some(servers) = packages {
         return packages::measure(&segue, servers, keys, writes);
     }
     let mut site = Site::new(&segue, &[&from, &to], if single.is_some() { 1 } else { 3 })?;
     site.nodes[0].configure(&format!("{}\n", single.as_deref().unwrap_or_default()))?;
+    if crash {
+        site.nodes.iter().try_for_each(|node| node.configure(&format!("{}\n", crash::SETTINGS)))?;
+    }
     site.nodes[0].start(&from, &[])?;
     fill(&mut site.nodes[0].connect()?, keys)?;
     if single.is_some() {
@@ -111,6 +118,8 @@ fn main() -> Result<()> {
     );
     if relief {
         relief::measure(&site, &from, &to)?;
+    } else if crash {
+        crash::measure(&site, &from, &to)?;
     } else {
         during(|is_over| write_bulk(&site, is_over), || measure(&site, &from, &to))?;
     }
