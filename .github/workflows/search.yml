@@ -13,13 +13,16 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests boot systemd, whose overlay file systems need a /tmp that isn't one itself.
       options: --privileged --init
       volumes: [/tmp]
     steps:
       - uses: actions/checkout@v4
-      - run: apt-get -qq update && apt-get -qq install -y --no-install-recommends nodejs npm python3-pip
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: .node-version
+      - run: apt-get -qq update && apt-get -qq install -y --no-install-recommends python3-pip
       - run: cargo verify --search 2h
       - if: failure()
         uses: actions/upload-artifact@v4

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 
 use crate::{
-    browser::find,
+    node_js,
     stores::{remove_folder, run_retried},
     workspace,
 };
@@ -17,7 +17,7 @@ use crate::{
 /// Environment variable that specifies a directory with the tools, overriding the one that [`fetch`] fills.
 const TOOLS: &str = "SEGUE_KAITAI";
 /// The npm packages to install: the Kaitai compiler, a YAML parser for its input, and that parser's dependency.
-const FROM_NPM: [&str; 3] = ["kaitai-struct-compiler@0.11.0", "js-yaml@4.3.3", "argparse@2.0.1"];
+const FROM_NPM: [&str; 3] = ["kaitai-struct-compiler@0.11.0", "js-yaml@5.7.1", "argparse@3.0.5"];
 /// The Python runtime package that the compiled parsers import. Its version must match the compiler's.
 const FROM_PYPI: &str = "kaitaistruct==0.11";
 /// Marker file that lists the packages, written once all of them are installed.
@@ -26,13 +26,13 @@ const COMPLETE: &str = "COMPLETE";
 /// Installs the tools into `target/peers/kaitai`, unless they are already installed or `SEGUE_KAITAI` is set.
 ///
 /// # Errors
-/// Node.js, npm or pip is missing, or a registry is unreachable.
+/// Node.js is missing or too old, npm or pip is missing, or a registry is unreachable.
 pub fn fetch() -> Result<()> {
     if env::var_os(TOOLS).is_some() {
         return Ok(());
     }
-    let missing = missing();
-    ensure!(missing.is_empty(), "the official tools of Kaitai need {}", missing.join(", "));
+    node_js::require()?;
+    ensure!(has_pip(), "needs pip");
     let folder = workspace().join("target/peers/kaitai");
     let (complete, python) = (folder.join(COMPLETE), folder.join("python"));
     let packages = [&FROM_NPM[..], &[FROM_PYPI]].concat().join("\n");
@@ -60,14 +60,7 @@ pub fn fetch() -> Result<()> {
     Ok(())
 }
 
-/// Returns the prerequisites of the Kaitai tools that aren't installed.
-fn missing() -> Vec<&'static str> {
-    let programs = [("node", "Node.js"), ("npm", "npm")];
-    let mut missing: Vec<_> =
-        programs.into_iter().filter(|(program, _)| find(program).is_none()).map(|(_, name)| name).collect();
+fn has_pip() -> bool {
     let pip = Command::new("python3").args(["-m", "pip", "--version"]).output();
-    if !pip.is_ok_and(|output| output.status.success()) {
-        missing.push("pip");
-    }
-    missing
+    pip.is_ok_and(|output| output.status.success())
 }

@@ -39,10 +39,10 @@ def main():
     stopped = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stopped.set())
     commands = {"celery": ["celery", "-A", "jobs", "worker", "-c", "1"], "rq": ["rq.cli", "worker", "--url", f"{URL}/2"]}
-    workers = [
-        subprocess.Popen([sys.executable, "-m", *words], stdout=open(f"{name}.log", "w"), stderr=subprocess.STDOUT)
-        for name, words in commands.items()
-    ]
+    workers = []
+    for name, words in commands.items():
+        with open(f"{name}.log", "w") as log:
+            workers.append(subprocess.Popen([sys.executable, "-m", *words], stdout=log, stderr=subprocess.STDOUT))
     try:
         run(stopped, workers)
     finally:

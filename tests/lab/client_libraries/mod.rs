@@ -17,10 +17,10 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 use tempfile::TempDir;
 
-use crate::{child::ChildProcess, netns::Host, programs::Programs, workspace};
+use crate::{child::ChildProcess, netns::Host, node_js, programs::Programs, workspace};
 
-const FROM_PYPI: [&str; 4] = ["celery==5.5.3", "kombu==5.5.4", "redis==5.2.1", "rq==3.1.0"];
-const FROM_NPM: [&str; 2] = ["ioredis@5", "bullmq@5"];
+const FROM_PYPI: [&str; 4] = ["celery==5.7.0", "kombu==5.7.0", "redis==8.2.1", "rq==3.1.0"];
+const FROM_NPM: [&str; 2] = ["ioredis@6", "bullmq@6"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Library {
@@ -51,15 +51,14 @@ impl Library {
                 Ok(command)
             }
             Self::PythonJobs => {
-                let packages =
-                    Programs::unpack_once(&workspace().join("target/peers/python-jobs"), |_, root| {
-                        install(
-                            Command::new("python3")
-                                .args(["-m", "pip", "install", "--quiet", "--target"])
-                                .arg(root)
-                                .args(FROM_PYPI),
-                        )
-                    })?;
+                let packages = Programs::unpack_once(&package_folder("pypi", &FROM_PYPI), |_, root| {
+                    install(
+                        Command::new("python3")
+                            .args(["-m", "pip", "install", "--quiet", "--target"])
+                            .arg(root)
+                            .args(FROM_PYPI),
+                    )
+                })?;
                 let mut command = Command::new("python3");
                 command
                     .env("PYTHONPATH", std::env::join_paths([packages.root(), &sources])?)
@@ -68,15 +67,15 @@ impl Library {
                 Ok(command)
             }
             Self::Ioredis | Self::NodeJobs => {
-                let packages =
-                    Programs::unpack_once(&workspace().join("target/peers/node-jobs"), |_, root| {
-                        install(
-                            Command::new("npm")
-                                .args(["install", "--silent", "--no-fund", "--no-audit", "--prefix"])
-                                .arg(root)
-                                .args(FROM_NPM),
-                        )
-                    })?;
+                node_js::require()?;
+                let packages = Programs::unpack_once(&package_folder("npm", &FROM_NPM), |_, root| {
+                    install(
+                        Command::new("npm")
+                            .args(["install", "--silent", "--no-fund", "--no-audit", "--prefix"])
+                            .arg(root)
+                            .args(FROM_NPM),
+                    )
+                })?;
                 let mut command = Command::new("node");
                 command.env("NODE_PATH", packages.root().join("node_modules"));
                 command.arg(sources.join(if self == Self::Ioredis { "ioredis.js" } else { "jobs.js" }));
@@ -163,6 +162,11 @@ impl LibraryWriter {
         ensure!(status.success(), "{:?} ended with {status}: {errors}", self.library);
         serde_json::from_str(&out).with_context(|| format!("{:?} printed {out:?}: {errors}", self.library))
     }
+}
+
+/// Returns the directory for a set of packages. Its name contains their versions, so that a changed version is fetched.
+fn package_folder(registry: &str, packages: &[&str]) -> PathBuf {
+    workspace().join("target/peers").join(registry).join(packages.join(","))
 }
 
 fn install(command: &mut Command) -> Result<()> {
