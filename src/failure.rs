@@ -39,7 +39,6 @@ impl Failure {
     }
 
     /// Prints the message to stderr and returns the exit code.
-    #[must_use]
     pub fn report(&self) -> ExitCode {
         // If stderr is closed, only the exit code can report the error.
         let _unwritable = writeln!(io::stderr(), "{}", wrapping::for_stream(&io::stderr(), &self.message));

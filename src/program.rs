@@ -37,7 +37,6 @@ use tracing_subscriber::{
 };
 
 /// Runs the `segue` command with the arguments and the environment of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     segue_names::use_built_in_services_if_static();
     let result = match cli::container::as_stand_in(&variable) {
@@ -51,7 +50,6 @@ pub fn main() -> ExitCode {
 }
 
 /// Runs the `segue` command with an additional protocol, which a config can select by name.
-#[must_use]
 pub fn main_with(protocol: impl Protocol + 'static) -> ExitCode {
     registry::add(Arc::new(protocol));
     main()

@@ -15,23 +15,26 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests boot systemd and Kubernetes, whose overlay file systems need a /tmp that isn't one itself.
       options: --privileged --init
       volumes: [/tmp]
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v6
+        with:
+          node-version-file: .node-version
       - run: rustup component add clippy rustfmt
       - run: .ci/run
 
   dependencies:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
-      - run: cargo install --locked cargo-deny@0.19.0
+      - run: cargo install --locked cargo-deny@0.22.3
       - run: .ci/deny
 
   minimum-rust:

@@ -1,5 +1,5 @@
 # From the root of the repository: docker build -f config/packaging/Dockerfile -t segue .
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 # The binary is static, because it is copied into the server's own image.

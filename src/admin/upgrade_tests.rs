@@ -155,7 +155,7 @@ impl UpgradeControl for FakeControl {
         let losses = self.losses.load(Relaxed);
         let losses = (losses > 0).then(|| ("n1".into(), losses)).into_iter().collect();
         let mut topology = Topology { losses, seen_at: self.now(), master_moves, ..Topology::of_nodes(3) };
-        if self.late_reports.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
+        if self.late_reports.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
             topology.members.values_mut().for_each(|member| member.in_sync = member.role == Role::Master);
         }
         if self.is_master_silent.load(Relaxed) {

@@ -74,7 +74,7 @@ fn every_implementation_of_a_released_trait_overrides_its_safeguards() {
         }
         for item in syn::parse_file(&text).unwrap().items {
             let Item::Impl(implementation) = item else { continue };
-            let Some((_, path, _)) = &implementation.trait_ else { continue };
+            let Some((path, _)) = &implementation.trait_ else { continue };
             let name = &path.segments.last().unwrap().ident;
             let Some((name, methods)) = SAFEGUARDS.iter().find(|(listed, _)| name == listed) else {
                 continue;

@@ -112,8 +112,8 @@ impl Lab {
 fn expected(seed: u64, position: u64, into: &mut [u8]) {
     let word = |index: u64| (index ^ seed).wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes();
     assert!(position.is_multiple_of(8) && into.len().is_multiple_of(8));
-    for (index, bytes) in (position / 8..).zip(into.chunks_exact_mut(8)) {
-        bytes.copy_from_slice(&word(index));
+    for (index, bytes) in (position / 8..).zip(into.as_chunks_mut().0) {
+        *bytes = word(index);
     }
 }
 

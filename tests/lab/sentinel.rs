@@ -116,7 +116,8 @@ impl Sentinel {
     /// Returns a field from the reply to `SENTINEL MASTER`.
     pub fn field(&self, name: &str) -> Result<Option<String>> {
         let fields: Vec<String> = cmd("SENTINEL").arg("MASTER").arg(GROUP).query(&mut self.client()?)?;
-        Ok(fields.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1].clone()))
+        let (pairs, _) = fields.as_chunks();
+        Ok(pairs.iter().find(|[key, _]| key == name).map(|[_, value]| value.clone()))
     }
 
     /// Returns the master address that the Sentinel reports to clients.

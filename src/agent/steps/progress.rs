@@ -21,9 +21,7 @@ pub async fn watch(node: &Node, mesh: &Mesh, action: &Action) -> Infallible {
     let state = mesh.state();
     let running =
         state.running().filter(|running| running.options().is_some() && action.step != Step::MoveMaster);
-    let (Some(running), Some(upkeep)) = (running, node.upkeep()) else {
-        return std::future::pending().await;
-    };
+    let (Some(running), Some(upkeep)) = (running, node.upkeep()) else { std::future::pending().await };
     let source = running.upstream_of(&node.name).and_then(|source| node.store_of(source));
     let data_dir = node.config().upgrade.as_ref().and_then(|upgrade| upgrade.data_dir.clone());
     let mut furthest = BTreeMap::new();

@@ -2,11 +2,11 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use tokio_rustls::rustls::{ClientConfig, crypto::ring};
+use tokio_rustls::rustls::ClientConfig;
 
 use super::{
     KeysError,
-    keys::{certificates, client, pair_error, private_key, roots},
+    keys::{certificates, client, crypto_provider, pair_error, private_key, roots},
 };
 
 /// The PEM files of a TLS client.
@@ -26,8 +26,8 @@ impl ClientFiles {
     pub fn read(&self) -> Result<Arc<ClientConfig>, KeysError> {
         let ca_error = |why| KeysError::Ca(self.ca.clone(), why);
         let roots = certificates(&self.ca).and_then(roots).map_err(ca_error)?;
-        let builder = client(Arc::new(ring::default_provider()), Arc::new(roots), true)
-            .map_err(|error| ca_error(error.to_string()))?;
+        let builder =
+            client(crypto_provider(), Arc::new(roots), true).map_err(|error| ca_error(error.to_string()))?;
         let Some((certificate, key)) = &self.certificate else {
             return Ok(Arc::new(builder.with_no_client_auth()));
         };

@@ -124,7 +124,7 @@ impl Keys {
             None,
         ];
         let roots = Arc::new(roots(ca_certificates).map_err(ca_error)?);
-        let provider = Arc::new(ring::default_provider());
+        let provider = crypto_provider();
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
         let verifier = match options.auth_clients {
@@ -247,6 +247,14 @@ impl Files {
 }
 
 pub(super) type ClientBuilder = rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert>;
+
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but the alternative is a much larger C library"
+)]
+pub(super) fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
 
 pub(super) fn client(
     provider: Arc<CryptoProvider>,

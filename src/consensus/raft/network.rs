@@ -42,6 +42,7 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl MemberNetwork {
+    #[expect(clippy::result_large_err, reason = "the Raft library's trait prescribes this error")]
     async fn call<A: Serialize, B: DeserializeOwned, E: std::error::Error + DeserializeOwned>(
         &self,
         path: &str,

@@ -221,7 +221,7 @@ impl LinkCounter {
     /// Acquires a permit, or returns `None` if `max` permits are already in use.
     pub fn acquire(&self, max: usize) -> Option<LinkPermit<'_>> {
         let add_one = |acquired: usize| (acquired < max).then(|| acquired.saturating_add(1));
-        self.acquired.fetch_update(Relaxed, Relaxed, add_one).ok()?;
+        self.acquired.try_update(Relaxed, Relaxed, add_one).ok()?;
         Some(LinkPermit { counter: self })
     }
 

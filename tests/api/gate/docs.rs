@@ -40,7 +40,7 @@ impl fmt::Display for OtherFormat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "rustdoc writes format {}, and rustdoc-types reads {FORMAT_VERSION}: use Rust 1.95, or update that crate",
+            "rustdoc writes format {}, and rustdoc-types reads {FORMAT_VERSION}: use Rust 1.100, or update that crate",
             self.0
         )
     }

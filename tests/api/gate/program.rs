@@ -282,7 +282,7 @@ fn implementable(syntax: Syntax<'_>, path: &str, content: &Trait) -> Result<Vec<
                 has_associated_type = true;
                 required += &format!(" type {name} = Other::{name};");
             }
-            ItemEnum::AssocConst { type_, value } => {
+            ItemEnum::AssocConst { type_, value, .. } => {
                 let items = if value.is_some() { &mut provided } else { &mut required };
                 *items += &format!(" const {name}: {} = Other::{name};", syntax.ty(type_)?);
             }

@@ -134,8 +134,8 @@ fn replace_sidecars(release: earlier::Release, etcd: &'static str) -> Result<()>
     lab.await_phase("done")?;
     assert_nothing_lost(&lab, writers)?;
 
-    for number in 0..3 {
-        lab.stores[number].add_release("redis-8.2")?;
+    for store in &lab.stores[..3] {
+        store.add_release("redis-8.2")?;
     }
     lab.stores[1].block("install")?;
     let begun = lab.start_upgrade(0, "redis-8.2").and_then(|()| lab.await_blocked_hook("n2", "install"));

@@ -126,7 +126,7 @@ impl Machine {
         let listed = self.run("redis-cli config get '*'")?.replace("valkey", "redis");
         let lines: Vec<_> = listed.lines().map(str::to_owned).collect();
         let mut settings: BTreeMap<_, _> =
-            lines.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
+            lines.as_chunks().0.iter().map(|[name, value]| (name.clone(), value.clone())).collect();
         settings.retain(|name, _| !["replicaof", "slaveof", "io-threads-do-reads"].contains(&&**name));
         for user in self.run("redis-cli acl list")?.lines() {
             let rules: Vec<_> = user.split(' ').filter(|rule| *rule != "sanitize-payload").collect();

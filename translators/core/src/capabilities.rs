@@ -159,10 +159,8 @@ impl Reply {
     /// Looks up the value for key `name` in a map reply.
     #[must_use]
     pub fn field(&self, name: &str) -> Option<&Self> {
-        self.list()?.chunks_exact(2).find_map(|pair| match pair {
-            [key, value] if key.text() == Some(name) => Some(value),
-            _ => None,
-        })
+        let (pairs, _) = self.list()?.as_chunks();
+        pairs.iter().find(|[key, _]| key.text() == Some(name)).map(|[_, value]| value)
     }
 }
 

@@ -248,10 +248,8 @@ fn is_left_out(capability: &[u8], pair: Option<&Pair>, second: SecondConnection)
 }
 
 fn options(replconf: &Command) -> impl Iterator<Item = (&Bytes, &Bytes)> {
-    replconf.get(1..).unwrap_or_default().chunks_exact(2).filter_map(|pair| match pair {
-        [option, value] => Some((option, value)),
-        _ => None,
-    })
+    let (pairs, _) = replconf.get(1..).unwrap_or_default().as_chunks();
+    pairs.iter().map(|[option, value]| (option, value))
 }
 
 /// `PSYNC ? -1` or `PSYNC <replid> <offset>`, with an optional `FAILOVER`.

@@ -155,7 +155,10 @@ impl ConfigFiles {
         };
         match name {
             // The lines of these two add up.
-            "save" => add([&[Word::new()][..]].into_iter().chain(words.chunks_exact(2)).collect()),
+            "save" => {
+                let points = words.as_chunks::<2>().0.iter().map(|point| point.as_slice());
+                add([&[Word::new()][..]].into_iter().chain(points).collect())
+            }
             "client-output-buffer-limit" => add(words.chunks(4).collect()),
             "bind" if value.is_empty() => {
                 self.edit(|line| if line.name == name { Edit::CommentOut } else { Edit::Keep })

@@ -71,8 +71,7 @@ impl Judge {
         let is_file = |name: &&PathBuf| self.dir.join(name).is_file();
         volume.snapshot = Some(&files.snapshot).filter(is_file).and_then(|name| self.data_file(name));
         volume.log_file = Some(&files.append_file).filter(is_file).and_then(|name| self.data_file(name));
-        volume.log_directory =
-            Some(&files.append_dir).filter(|_| manifest.is_file()).and_then(|name| self.data_file(name));
+        volume.log_directory = if manifest.is_file() { self.data_file(&files.append_dir) } else { None };
         volume
     }
 

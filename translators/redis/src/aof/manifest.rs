@@ -106,9 +106,9 @@ impl Manifest {
 
 /// Parses the fields of one manifest line. If a field occurs twice, the last value wins.
 fn file(words: &[Vec<u8>]) -> Option<File> {
+    let (fields, []) = words.as_chunks() else { return None };
     let value = |key: &str| {
-        let mut pairs = words.chunks_exact(2).rev();
-        pairs.find_map(|pair| pair.first()?.eq_ignore_ascii_case(key.as_bytes()).then(|| pair.get(1))?)
+        fields.iter().rfind(|[name, _]| name.eq_ignore_ascii_case(key.as_bytes())).map(|[_, value]| value)
     };
     let name = value("file").filter(|name| is_plain(name))?.clone();
     // Servers look only at the first letter.
@@ -119,7 +119,7 @@ fn file(words: &[Vec<u8>]) -> Option<File> {
         _ => return None,
     };
     let sequence = leading_integer(value("seq")?).filter(|sequence| *sequence != 0)?;
-    words.len().is_multiple_of(2).then_some(File { name, sequence, kind })
+    Some(File { name, sequence, kind })
 }
 
 /// Parses a leading integer and ignores the rest, like C's `atoll`.

@@ -41,7 +41,7 @@ impl RedisSession {
     /// replica or an unpinned link.
     pub(super) fn pinned_for_reader(&self) -> Option<&Release> {
         match &self.hints.mode {
-            Mode::Pin(release) | Mode::Upgrade(release) => Some(release).filter(|_| !self.is_replica()),
+            Mode::Pin(release) | Mode::Upgrade(release) => (!self.is_replica()).then_some(release),
             Mode::Auto | Mode::Off | Mode::Shadow(_) => None,
         }
     }

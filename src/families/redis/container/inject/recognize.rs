@@ -89,7 +89,7 @@ pub(super) fn other_servers(pod: &Value, index: usize) -> Vec<String> {
 pub(super) fn port(pod: &Value, server: &Value) -> String {
     let is_default = annotation(pod, "container").is_some() || ports(server).any(|port| port == PORT_DEFAULT);
     let own = match ports(server).next() {
-        Some(first) => Some(first).filter(|_| !is_default),
+        Some(first) => (!is_default).then_some(first),
         None => port_option(&command_line(server)),
     };
     annotation(pod, "port").map_or_else(|| own.unwrap_or(PORT_DEFAULT).to_string(), str::to_owned)

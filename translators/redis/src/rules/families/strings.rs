@@ -188,7 +188,7 @@ fn msetex(msetex: &Command, to: &mut Rewriting<'_>) {
         mset.extend(pairs.iter().cloned());
         return to.emit(mset);
     }
-    for pair in pairs.chunks_exact(2) {
+    for pair in pairs.as_chunks::<2>().0 {
         let mut set = command(["SET".into()]);
         set.extend(pair.iter().cloned());
         match &ms {
