@@ -5,7 +5,7 @@
 //! that cookie are forwarded with the sidecar's token. The gateway itself rejects changes from all other clients, because the
 //! sidecar might not require a token.
 
-use std::{convert::Infallible, io, net::SocketAddr, sync::Arc};
+use std::{io, net::SocketAddr, sync::Arc};
 
 use http_body_util::{Either, Full};
 use hyper::{
@@ -84,7 +84,7 @@ impl Gateway {
 
     async fn serve_connection(&self, stream: TcpStream, place: &Place) -> hyper::Result<()> {
         let service = service_fn(|request| async move {
-            Ok::<_, Infallible>(self.answer(request, place).await.unwrap_or_else(Answer::from))
+            Ok::<_, !>(self.answer(request, place).await.unwrap_or_else(Answer::from))
         });
         connection_settings().serve_connection(TokioIo::new(stream), service).await
     }

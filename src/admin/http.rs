@@ -1,7 +1,5 @@
 //! Helpers for building HTTP responses and errors, and for reading request bodies.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 use http_body_util::{BodyExt, Either, Full, LengthLimitError, Limited, combinators::UnsyncBoxBody};
 use hyper::{
@@ -15,7 +13,7 @@ use serde::{Serialize, de::DeserializeOwned};
 pub const BODY_BYTES_MAX: usize = 8 << 10;
 
 /// An HTTP response whose body is either buffered in full or streamed for as long as the client keeps reading.
-pub(super) type Answer = Response<Either<Full<Bytes>, UnsyncBoxBody<Bytes, Infallible>>>;
+pub(super) type Answer = Response<Either<Full<Bytes>, UnsyncBoxBody<Bytes, !>>>;
 
 /// Status and message of a failed request.
 pub(super) struct ApiError(pub StatusCode, pub String);

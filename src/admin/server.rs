@@ -1,7 +1,6 @@
 //! The HTTP accept loop. It serves one request per connection and enforces connection limits and timeouts.
 
 use std::{
-    convert::Infallible,
     io,
     sync::{
         Arc,
@@ -142,7 +141,7 @@ async fn serve_connection(
     let service = service_fn(|request| async move {
         let answer = routes::handle(request, client, routes, sidecar, place).await;
         streams.store(matches!(answer.body(), Either::Right(_)), Relaxed);
-        Ok::<_, Infallible>(answer)
+        Ok::<_, !>(answer)
     });
     let mut connection =
         std::pin::pin!(connection_settings().serve_connection(TokioIo::new(stream), service));

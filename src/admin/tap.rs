@@ -1,7 +1,6 @@
 //! `GET /v1/tap`, which streams the translations made on live links as newline-delimited JSON.
 
 use std::{
-    convert::Infallible,
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
@@ -78,12 +77,9 @@ fn parse(query: &str) -> Result<(TapFilter, bool), String> {
 
 impl Body for TapBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = !;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         let line = match self.tap.poll_next(cx) {
             Poll::Ready(None) => return Poll::Ready(None),
             Poll::Ready(Some(line)) => serde_json::to_vec(&line).unwrap_or_default(),

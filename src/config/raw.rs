@@ -346,6 +346,6 @@ fn log_level(text: &str) -> Result<tracing::Level, String> {
     }
 }
 
-fn any_text(text: &str) -> Result<String, std::convert::Infallible> {
+fn any_text(text: &str) -> Result<String, !> {
     Ok(text.to_owned())
 }

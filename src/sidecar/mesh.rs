@@ -1,7 +1,6 @@
 //! Joins the mesh, and runs the agent that executes this node's upgrade steps.
 
 use std::{
-    convert::Infallible,
     ffi::OsString,
     fs::File,
     io,
@@ -135,7 +134,7 @@ impl MeshSupervisor {
 
 /// Accepts incoming connections and closes them immediately. If they stayed in the accept queue, the other members would be left
 /// waiting for a reply.
-async fn turn_away(listener: &TcpListener) -> io::Result<Infallible> {
+async fn turn_away(listener: &TcpListener) -> io::Result<!> {
     let acceptor = Acceptor::new(listener.try_clone()?)?;
     loop {
         acceptor.accept().await?;

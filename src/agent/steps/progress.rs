@@ -1,6 +1,6 @@
 //! Monitors the save, load or sync that a step is waiting for. Progress appears in the status and extends the step's deadline.
 
-use std::{collections::BTreeMap, convert::Infallible, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use segue_store::upkeep::{Activity, Work};
 use segue_upgrade::{
@@ -17,7 +17,7 @@ const TIMED_PERCENT_MIN: u64 = 5;
 
 /// Reports an action's progress for as long as it runs. If the work restarts from scratch, nothing is reported until it
 /// passes its previous high-water mark.
-pub async fn watch(node: &Node, mesh: &Mesh, action: &Action) -> Infallible {
+pub async fn watch(node: &Node, mesh: &Mesh, action: &Action) -> ! {
     let state = mesh.state();
     let running =
         state.running().filter(|running| running.options().is_some() && action.step != Step::MoveMaster);

@@ -1,7 +1,7 @@
 //! Keeps this sidecar's lease alive, publishes its status report under that lease, and campaigns for leadership when there is no
 //! leader.
 
-use std::{convert::Infallible, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use segue_base::{atomic_file, log_throttle::LogThrottle};
@@ -102,7 +102,7 @@ impl LeaseKeeper {
     }
 
     /// Renews the lease, publishes new reports and campaigns for leadership, until a request fails.
-    async fn maintain(&mut self) -> Result<Infallible, GatewayError> {
+    async fn maintain(&mut self) -> Result<!, GatewayError> {
         let mut renewals = interval(self.lease_time / RENEWALS_PER_LEASE);
         renewals.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -2,7 +2,7 @@
 //!
 //! Every write is a compare-and-swap, so a sidecar that wrongly believes it is the leader can do no harm.
 
-use std::{convert::Infallible, mem, sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use serde_json::json;
@@ -74,7 +74,7 @@ impl<M: StateMachine> LogKeeper<M> {
     }
 
     /// Appends each proposal exactly once, in the order etcd received them, to the log that was started at revision `begun`.
-    async fn append(&self, begun: i64) -> Result<Infallible, WatchError> {
+    async fn append(&self, begun: i64) -> Result<!, WatchError> {
         let mut channel = self.0.gateway.channel();
         let keys = self.0.cache.keys();
         let all = channel.range(&keys.proposals()).await?;

@@ -1,7 +1,7 @@
 //! Keeps the local copies of the etcd keys up to date by reading the keys and then watching them. Starts over whenever a watch
 //! fails.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use segue_base::log_throttle::LogThrottle;
 use tokio::{sync::watch, time::sleep};
@@ -165,7 +165,7 @@ impl<M: StateMachine> Watcher<M> {
         }
     }
 
-    async fn follow_leader(&self) -> Result<Infallible, WatchError> {
+    async fn follow_leader(&self) -> Result<!, WatchError> {
         let mut channel = self.gateway.channel();
         let range = RangeRequest::one(&self.cache.keys().leader());
         let mut found = channel.range(&range).await?;
@@ -200,7 +200,7 @@ impl<M: StateMachine> Watcher<M> {
         }
     }
 
-    async fn follow_nodes(&self) -> Result<Infallible, WatchError> {
+    async fn follow_nodes(&self) -> Result<!, WatchError> {
         let mut channel = self.gateway.channel();
         let range = self.cache.keys().nodes();
         let all = channel.range(&range).await?;

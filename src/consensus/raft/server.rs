@@ -1,7 +1,6 @@
 //! Serves requests from the other mesh members, over TLS if keys are configured.
 
 use std::{
-    convert::Infallible,
     net::SocketAddr,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
@@ -83,7 +82,7 @@ async fn serve_connection(tcp: TcpStream, member: &Member, place: &Place) {
     let (duplex, _) = stream.into_parts();
     let service = service_fn(|request| {
         let certificate: Option<&CertificateDer<'_>> = certificate.as_ref();
-        async move { Ok::<_, Infallible>(place.answer(respond(request, from, certificate, member)).await) }
+        async move { Ok::<_, !>(place.answer(respond(request, from, certificate, member)).await) }
     });
     let result = http1::Builder::new()
         .timer(TokioTimer::new())

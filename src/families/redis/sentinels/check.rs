@@ -1,6 +1,6 @@
 //! Preflight checks that the Sentinels and the sidecars won't conflict during an upgrade.
 
-use std::{convert::Infallible, future::pending, time::Duration};
+use std::{future::pending, time::Duration};
 
 use segue_api::code::Code;
 use segue_base::poll::Poller;
@@ -49,7 +49,7 @@ impl SentinelWatch {
             while self.listen(options).await.is_ok() {
                 tokio::time::sleep(POLL_PERIOD).await;
             }
-            pending::<Infallible>().await
+            pending::<!>().await
         };
         tokio::select! {
             done = task => done,
