@@ -26,13 +26,11 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 #[must_use]
 pub fn binary() -> &'static str {
     static BINARY: LazyLock<String> = LazyLock::new(|| {
-        let mut directory = env::current_exe().unwrap_or_default();
-        directory.pop();
-        // Tests and examples are one level below the binaries.
-        if directory.ends_with("deps") || directory.ends_with("examples") {
-            directory.pop();
-        }
-        directory.join("segue").display().to_string()
+        let running = env::current_exe().unwrap_or_default();
+        // Cargo keeps this lock in a profile's directory, beside the binaries. Tests and examples are at various depths below it.
+        let profile = running.ancestors().find(|directory| directory.join(".cargo-lock").is_file());
+        let binary = profile.map_or_else(|| running.with_file_name("segue"), |profile| profile.join("segue"));
+        binary.display().to_string()
     });
     &BINARY
 }
