@@ -30,7 +30,7 @@ fn it_changes_nothing_on_a_quiet_server_and_can_be_turned_off() -> Result<()> {
         || Ok::<_, anyhow::Error>(site.nodes[0].ask::<String>("INFO commandstats")?.contains("cmdstat_set:"));
     for command in ["start --to redis-8.0", "rollback"] {
         let output = site.upgrade(command)?;
-        ensure!(output.contains("probed") && !output.contains("disappeared"), "{output}");
+        ensure!(output.contains("probed") && !output.contains("has lost"), "{output}");
         ensure!(has_probed()? && unsaved_changes(&site)? == 0 && site.nodes[0].ask::<u64>("DBSIZE")? == 1);
     }
     let output = site.upgrade("start --to redis-8.0 --waive probe")?;
@@ -60,6 +60,6 @@ fn a_write_that_disappears_is_reported() -> Result<()> {
     site.upgrade("start --to redis-8.0 --waive data-missing")?;
     application.stop()?;
     let output = site.upgrade("finalize")?;
-    ensure!(output.contains("disappeared") && !output.contains("Success"), "{output}");
+    ensure!(output.contains("the probe has lost") && !output.contains("Success"), "{output}");
     Ok(())
 }
