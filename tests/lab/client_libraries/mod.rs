@@ -19,7 +19,7 @@ use tempfile::TempDir;
 
 use crate::{child::ChildProcess, netns::Host, node_js, programs::Programs, workspace};
 
-const FROM_PYPI: [&str; 4] = ["celery==5.7.0", "kombu==5.7.0", "redis==8.2.1", "rq==3.1.0"];
+const FROM_PYPI: [&str; 4] = ["celery==5.7.0", "kombu[redis]==5.7.0", "redis==8.2.1", "rq==3.1.0"];
 const FROM_NPM: [&str; 2] = ["ioredis@6", "bullmq@6"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
