@@ -52,6 +52,13 @@ pub fn bind(address: SocketAddr, transparent: bool) -> io::Result<TcpListener> {
     })
 }
 
+/// Returns whether this thread may give its connections a firewall mark.
+#[doc(hidden)]
+#[must_use]
+pub fn can_mark() -> bool {
+    marked(Ipv4Addr::LOCALHOST.into(), 1).is_ok()
+}
+
 /// Connects to `host:port` with a firewall mark.
 ///
 /// # Errors

@@ -7,8 +7,8 @@ use std::{
 
 use anyhow::{Context, Result};
 use clap::Args;
-use segue_base::tls::Files;
-use segue_config::{Config, Credentials, KnownProtocol, Secret};
+use segue_base::{net::transparent, tls::Files};
+use segue_config::{Config, Credentials, Intercept, KnownProtocol, Secret};
 use segue_family_redis::node;
 use segue_hosts::{helper::Reporter, root_hooks};
 use segue_ops::init::{hooks::PASSWORD_FILE, set_up, tls};
@@ -37,7 +37,10 @@ pub async fn run(args: &ConfigArgs, protocols: &[KnownProtocol<'_>]) -> Result<(
         let config = Config::load(&args.config, protocols)?;
         let options =
             store_access::directory(&config)?.context("the protocol is unknown")?.own_options().await?;
-        node::run(&config, options, &request?, &reporter).await
+        // Interception redirects the connections of the server's user to the sidecar, which accepts them even if the server is down.
+        let mark =
+            config.intercept.as_ref().and_then(Intercept::own_mark).filter(|_| transparent::can_mark());
+        node::run(&config, ConnectOptions { mark, ..options }, &request?, &reporter).await
     };
     reporter.finish(task.await);
     Ok(())

@@ -31,7 +31,7 @@ fn driver(config: &Config) -> Result<Option<Arc<dyn Store>>, Error> {
 /// protocol.
 pub(crate) fn directory(config: &Config) -> Result<Option<NodeDirectory>, Error> {
     let Some(family) = registry::find(&config.node.protocol) else { return Ok(None) };
-    // Only the sidecar marks its connections: interception redirects those of the server's user, and a mark needs rights.
+    // A mark needs rights, and interception redirects only the connections of the server's user.
     let unmarked = Config { intercept: None, ..config.clone() };
     let renewals = IntCounterVec::new(Opts::new("renewals", "Not published."), &["outcome"]);
     let keys = ReloadingKeys::new(config.tls.clone(), renewals.map_err(Error::failed)?);

@@ -6,6 +6,7 @@ mod confirmed;
 mod crashes;
 mod disk;
 mod faults;
+mod in_place;
 mod leaders;
 mod libraries;
 mod majority;
