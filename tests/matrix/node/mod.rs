@@ -2,6 +2,7 @@
 //! and nothing may be left behind.
 
 mod assessment;
+mod broken_build;
 mod loaded;
 mod only_copy;
 mod outside;

@@ -111,14 +111,8 @@ impl Node<'_> {
         let ignored = &self.upgrade.ignore_settings;
         let level = target.level()?;
         let given = command_line(running, target)?;
-        // These two settings define users.
-        let logins = ["requirepass", "acl-pubsub-default"]
-            .into_iter()
-            .filter_map(|name| Some(vec![name.into(), live.settings.get(name)?.clone()]));
-        let logins = logins.filter(|line| !line[1].is_empty());
         let setup = TrialSetup { build: target, given: &given, account, reporter: self.reporter };
-        let with_logins = [given.clone(), logins.collect()].concat();
-        let saved = TrialSetup { build: current, given: &with_logins, ..setup }.settings_with(files).await?;
+        let saved = self.read_saved(running, current, &setup, earlier.map(|(_, edits)| edits)).await?;
         let mut changes = unsaved(running, &saved, ignored)?;
 
         let mut wanted = earlier.map(|(settings, _)| settings.clone()).unwrap_or_default();
@@ -181,6 +175,32 @@ impl Node<'_> {
         )
     }
 
+    /// Returns what the server's files define, according to a trial of its `current` build.
+    ///
+    /// A rollback, which has the upgrade's `edits`, must not depend on that build. If it no longer starts, the target of `setup` reads the
+    /// files instead. Users that the two releases describe differently then look unsaved, and are written to the files.
+    async fn read_saved(
+        &self,
+        running: &Running,
+        current: &Build,
+        setup: &TrialSetup<'_>,
+        edits: Option<&[LineEdit]>,
+    ) -> Result<Effective> {
+        let given_to =
+            |build| anyhow::Ok([setup.given.to_vec(), logins(&running.effective, build)?].concat());
+        let own = TrialSetup { build: current, given: &given_to(current)?, ..*setup };
+        let (why, edits) = match (own.settings_with(&running.files).await, edits) {
+            (Err(why), Some(edits)) => (why, edits),
+            (saved, _) => return saved,
+        };
+        self.reporter.check()?;
+        self.reporter.note(format!("the rollback continues without a trial of {}: {why:#}", current.name()));
+        let mut reverted = running.files.clone();
+        reverted.each().for_each(|file| file.revert(edits));
+        let old = TrialSetup { given: &given_to(setup.build)?, ..*setup };
+        Ok(fit::settle(&old, &reverted, &mut Rejections::default()).await?.effective)
+    }
+
     /// Fails if `target` would admit more than the running server, unless that is accepted. Returns the warnings.
     fn check_access(
         &self,
@@ -228,6 +248,14 @@ impl Node<'_> {
         ));
         Ok(())
     }
+}
+
+/// Returns the running server's settings that define users, as config lines for `build`.
+fn logins(live: &Effective, build: &Build) -> Result<Vec<Vec<Word>>> {
+    let level = build.level()?;
+    let names = ["requirepass", "acl-pubsub-default"].into_iter().filter(|name| !lacks_option(level, name));
+    let lines = names.filter_map(|name| Some(vec![name.into(), live.settings.get(name)?.clone()]));
+    Ok(lines.filter(|line| !line[1].is_empty()).collect())
 }
 
 /// Returns the absolute path and the arguments of each module in the config files or in the `given` options.

@@ -1,0 +1,36 @@
+//! Tests the rollback of servers that still run, although their binary no longer starts.
+
+use super::*;
+
+/// Upgrades to Redis 8.0, changes a setting and a user, breaks the new binary, and rolls back.
+fn assert_rolls_back(old: &str, break_binary: impl Fn(&Path) -> std::io::Result<()>) -> Result<()> {
+    let mut site = trio(&[old, "redis-8.0"], "user app on >a ~app:* +@all\n")?;
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    for node in &site.nodes {
+        node.ask::<()>("CONFIG SET maxmemory-policy allkeys-lru")?;
+        node.ask::<()>("ACL SETUSER unsaved on >b ~* +get")?;
+    }
+    site.nodes[site.masters()[0]].ask::<()>("SET kept 1")?;
+    break_binary(&site.root().join(Store::want("redis-8.0")?.name()).join("server"))?;
+
+    site.upgrade("rollback")?;
+    assert_all_run(&site, old)?;
+    assert_settings(&site, &[("maxmemory-policy", "allkeys-lru")])?;
+    for node in &site.nodes {
+        let users: Vec<String> = node.ask("ACL LIST")?;
+        ensure!(users.len() == 3 && users[0].contains("~app:*"), "{users:?}");
+        ensure!(node.ask::<u8>("GET kept")? == 1);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_rollback_needs_no_new_binary_that_starts() -> Result<()> {
+    assert_rolls_back("redis-6.0", |binary| fs::write(binary, "#!/bin/sh\nexit 1\n"))
+}
+
+#[test]
+fn a_rollback_needs_no_new_binary_at_all() -> Result<()> {
+    assert_rolls_back("redis-7.0", |binary| fs::remove_file(binary))
+}
