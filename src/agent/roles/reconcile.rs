@@ -114,8 +114,14 @@ impl RoleLoop<'_> {
                 restarts.empty.insert(node.clone());
             }
             let is_linked = view.server(&node).is_some_and(|server| server.is_linked);
-            if !is_linked && dataset.as_ref().is_some_and(|dataset| dataset.unlinked_for >= dataset.uptime) {
-                restarts.unsynced.insert(node.clone());
+            match dataset.as_ref().filter(|_| !is_linked) {
+                Some(dataset) if dataset.unlinked_for >= dataset.uptime => {
+                    restarts.unsynced.insert(node.clone());
+                }
+                Some(dataset) => {
+                    restarts.unlinked_for.insert(node.clone(), dataset.unlinked_for);
+                }
+                None => {}
             }
             if let Some(earlier) = dataset.and_then(|dataset| dataset.earlier_history) {
                 restarts.earlier_histories.insert(node.clone(), earlier);

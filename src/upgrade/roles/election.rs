@@ -7,6 +7,9 @@ use segue_core::PeerName;
 use super::{Action, Memory, Restarts, RoleDiagnosis, Server, Situation, View, tenure::Tenure};
 use crate::compat::Feature;
 
+/// Replicas that have lost their links together report times that differ by up to this much, because they count whole seconds.
+const UNLINKED_ERROR_MAX: Duration = Duration::from_secs(2);
+
 /// A server that answers and has loaded its data.
 type Candidate<'a> = (&'a PeerName, &'a Server);
 
@@ -120,7 +123,20 @@ fn choose<'a>(
     // The agreed master's histories are outdated if another server may have replaced it.
     let is_undisputed = masters.iter().all(|node| view.transaction.topology.is_master(node));
     let tenure = if is_undisputed { view.transaction.tenure() } else { Tenure::UNKNOWN };
-    candidates.iter().map(|(node, _)| *node).find(has_log).or_else(|| newest(candidates, masters, tenure))
+    let by_offset = || newest(candidates, masters, tenure, &last_linked(memory, candidates, tenure));
+    candidates.iter().map(|(node, _)| *node).find(has_log).or_else(by_offset)
+}
+
+/// Returns the replicas that were the last to replicate before the master restarted. They have its writes, even if a translation has
+/// given each a replication ID of its own.
+fn last_linked<'a>(memory: &Memory, candidates: &[Candidate<'a>], tenure: &Tenure) -> Vec<Candidate<'a>> {
+    let Restarts { has_master_restarted, unlinked_for, .. } = &memory.restarts;
+    let replicas =
+        candidates.iter().filter(|(_, it)| *has_master_restarted && tenure.stray(&it.history).is_none());
+    let timed = replicas.filter_map(|replica| Some((*replica, *unlinked_for.get(replica.0)?)));
+    let Some(shortest) = timed.clone().map(|(_, time)| time).min() else { return Vec::new() };
+    let is_last = |(_, time): &(_, Duration)| time.saturating_sub(shortest) <= UNLINKED_ERROR_MAX;
+    timed.filter(is_last).map(|(replica, _)| replica).collect()
 }
 
 /// Returns the nodes that may have been master last, with the most likely one at the end. After an unfenced switchover, the old
@@ -144,8 +160,13 @@ fn recent_masters<'a>(view: &'a View, memory: &Memory, agreed: &'a PeerName) -> 
 /// A server that has lost its data or has served in isolation has a replication ID of its own. It is considered only if it had
 /// all of the other servers' data when it got that ID, as happens when they have restarted from snapshots that predate a
 /// switchover.
-fn newest<'a>(candidates: &[Candidate<'a>], masters: &[&PeerName], tenure: &Tenure) -> Option<&'a PeerName> {
-    let main = newest_of_main_history(candidates, tenure)?;
+fn newest<'a>(
+    candidates: &[Candidate<'a>],
+    masters: &[&PeerName],
+    tenure: &Tenure,
+    last_linked: &[Candidate<'a>],
+) -> Option<&'a PeerName> {
+    let main = newest_of_main_history(candidates, tenure, last_linked)?;
     let recent = || candidates.iter().filter(|(node, _)| masters.contains(node));
     let branch_offset =
         |it: &Server| tenure.stray(&it.history).map_or(it.branch_offset, |stray| stray.branch_offset);
@@ -156,9 +177,14 @@ fn newest<'a>(candidates: &[Candidate<'a>], masters: &[&PeerName], tenure: &Tenu
     trusted.max_by_key(|(node, server)| (server.offset, Some(node) == masters.last())).map(|(node, _)| *node)
 }
 
-/// Returns the candidate that has got furthest in a history in which the master has served, or in one that several servers share,
-/// because the record may lack the master's very last history. That of a second master counts only if there is neither.
-fn newest_of_main_history<'a>(candidates: &[Candidate<'a>], tenure: &Tenure) -> Option<Candidate<'a>> {
+/// Returns the candidate that has got furthest in a history in which the master has served, in that of a `last_linked` replica, or in
+/// one that several servers share, because the record may lack the master's very last history. That of a second master counts only if
+/// there is none of these.
+fn newest_of_main_history<'a>(
+    candidates: &[Candidate<'a>],
+    tenure: &Tenure,
+    last_linked: &[Candidate<'a>],
+) -> Option<Candidate<'a>> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (_, server) in candidates {
         *counts.entry(&server.history).or_default() += 1;
@@ -170,5 +196,6 @@ fn newest_of_main_history<'a>(candidates: &[Candidate<'a>], tenure: &Tenure) -> 
         |server: &Server| count_of(server) > Some(1) && tenure.stray(&server.history).is_none();
     let shared = candidates.iter().filter(|(_, server)| may_be_rightful(server)).max_by_key(rank);
     let of_master = candidates.iter().filter(|(_, server)| tenure.has_served(&server.history));
-    Some(*shared.into_iter().chain(of_master).max_by_key(|(_, server)| server.offset).unwrap_or(most_common))
+    let rightful = last_linked.iter().chain(shared).chain(of_master);
+    Some(*rightful.max_by_key(|(_, server)| server.offset).unwrap_or(most_common))
 }

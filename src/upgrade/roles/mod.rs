@@ -173,6 +173,8 @@ pub struct Restarts {
     pub has_master_restarted: bool,
     /// The servers that have not been linked to a master since their start or their last change of role.
     pub unsynced: BTreeSet<PeerName>,
+    /// How long each other replica has been without its link.
+    pub unlinked_for: BTreeMap<PeerName, Duration>,
     /// The servers that are known to have no data.
     pub empty: BTreeSet<PeerName>,
     /// The replication ID that each server had before its present one, if it has kept its data across that change.

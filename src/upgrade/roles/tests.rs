@@ -367,6 +367,26 @@ fn the_history_in_which_the_master_has_served_beats_a_stale_majority_and_a_secon
 }
 
 #[test]
+fn the_last_linked_replica_beats_a_restarted_master_s_snapshot_despite_an_id_of_its_own() {
+    for (unlinked_s, servers, newest, case) in [
+        ([5, 5], "2s20 1y30 1z31", 3, "both were linked until the crash"),
+        ([5, 7], "2s20 1y30 1z31", 3, "their times are rounded"),
+        ([5, 8], "2s20 1y30 1z31", 2, "n3 has only a greater shift"),
+        ([5, 5], "2s40 1y30 1z31", 1, "the master has saved more"),
+        ([8, 5], "2s20 1y30 1x31", 2, "n3 has replicated from a second master"),
+    ] {
+        let mut sidecar = Sidecar::of(2, 3).served(&["s"]).strayed(None);
+        let unlinked_for = [n(2), n(3)].into_iter().zip(unlinked_s.map(Duration::from_secs)).collect();
+        sidecar.memory.set_restarts(Restarts {
+            has_master_restarted: true,
+            unlinked_for,
+            ..Restarts::default()
+        });
+        assert_eq!(sidecar.outcome(servers).1, Some((Promote(n(newest)), 5)), "{case}");
+    }
+}
+
+#[test]
 fn a_demoted_second_master_and_its_replica_compete_only_with_the_writes_from_before_it() {
     for (branch_offset, servers, newest, case) in [
         (Some(20), "2s26 1x27 1x28", 1, "the master has had writes since"),
