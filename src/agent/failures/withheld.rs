@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use segue_core::PeerName;
-use segue_relay::unfit_master::{self, SyncRules};
+use segue_relay::unfit_master::{self, RefusedSync, SyncRules};
 use segue_upgrade::{
     roles::divergence::{DivergedCopy, Keeping},
     rollback::{outages::ServerReport, queries::RepairQueries},
@@ -72,14 +72,12 @@ fn superseded_replicas(transaction: &Transaction) -> BTreeMap<PeerName, PeerName
 impl Round<'_> {
     pub(super) async fn report_withheld_syncs(&self) {
         let Self { node, transaction, .. } = self;
-        let topology = &transaction.topology;
-        for refusal in node.relay.refused_peers(REFUSAL_AGE_MAX) {
-            let Some(peer) = refusal.peer.as_deref().map(PeerName::from) else { continue };
-            let replica = if topology.is_master(&node.name) { &peer } else { &node.name };
-            let Some(master) = topology.master_of(replica).filter(|master| *master != replica) else {
+        for RefusedSync { replica, master, reason } in &node.relay.refused_syncs(REFUSAL_AGE_MAX) {
+            // A refusal from before a failover says nothing about the new master.
+            if replica == master || transaction.topology.master_of(replica) != Some(master) {
                 continue;
-            };
-            match &*refusal.reason {
+            }
+            match *reason {
                 unfit_master::UNKEPT => self.ask_to_keep(replica, master).await,
                 unfit_master::EMPTY => self.report_depleted(replica, master).await,
                 _ => {}

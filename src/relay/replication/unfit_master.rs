@@ -36,6 +36,18 @@ pub(crate) struct UnfitMasters {
     protected: Pairs,
     withheld: Pairs,
     superseded: Pairs,
+    /// The latest refusal of each replica that has not been admitted since, with its time.
+    refused: Mutex<HashMap<PeerName, (RefusedSync, Instant)>>,
+}
+
+/// A replica's request for a sync that was refused.
+#[derive(Clone, Debug)]
+pub struct RefusedSync {
+    pub replica: PeerName,
+    /// The node that it has asked, which may no longer be its master.
+    pub master: PeerName,
+    /// One of the labels above.
+    pub reason: &'static str,
 }
 
 /// What the sidecars have agreed on about the syncs of replicas. Each one is listed with its master.
@@ -88,6 +100,13 @@ pub fn set_rules(context: &RelayContext, rules: SyncRules) {
     context.unfit_masters.superseded.set(rules.superseded);
 }
 
+/// Returns each replica's latest refusal, unless that is older than `age_max`.
+#[must_use]
+pub fn refused_syncs(context: &RelayContext, age_max: Duration) -> Vec<RefusedSync> {
+    let refused = context.unfit_masters.refused.lock();
+    refused.values().filter(|(_, at)| at.elapsed() <= age_max).map(|(sync, _)| sync.clone()).collect()
+}
+
 fn has_started_within(uptime: Duration, period: Duration) -> bool {
     uptime.saturating_add(UPTIME_ERROR_MAX) <= period
 }
@@ -99,8 +118,22 @@ fn is_keeping_due(uptime: Duration, protected_for: Duration) -> bool {
 
 /// Returns the label and the explanation for refusing a replica's sync request, if a full sync would destroy newer data.
 pub(crate) async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'static str, String)> {
+    let refusal = judge(context, link).await;
+    if let [Some(replica), Some(master)] = link.names() {
+        let mut refused = context.unfit_masters.refused.lock();
+        match refusal {
+            Some((reason, _)) => {
+                refused.insert(replica.clone(), (RefusedSync { replica, master, reason }, Instant::now()))
+            }
+            None => refused.remove(&replica),
+        };
+    }
+    refusal
+}
+
+async fn judge(context: &RelayContext, link: &Link) -> Option<(&'static str, String)> {
     let directory = &context.directory;
-    let UnfitMasters { empty, deposed, agreed, protected, withheld, superseded } = &context.unfit_masters;
+    let UnfitMasters { empty, deposed, agreed, protected, withheld, superseded, .. } = &context.unfit_masters;
     let peer = link.peer(directory.own_name());
     let Some(release) = context.sessions.translation.governing_pin(peer.as_ref()) else {
         empty.lock().clear();
@@ -156,9 +189,10 @@ pub(crate) async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'st
     }
     // Its clients keep adding keys.
     let offered = Dataset { keys: first_keys.unwrap_or(offered.keys), ..offered };
+    let growth = if was_empty && first_keys.is_none() { " by now," } else { "" };
     // The replica may instead have been a second master, whose clients have written more than the rightful one has.
     let detail = format!(
-        "{master} has come up without the data of {replica} (keys: {} against {}), which a full sync would delete; to accept that, run \
+        "{master} has come up without the data of {replica} (keys: {}{growth} against {}), which a full sync would delete; to accept that, run \
          segue translate {release} --loss refuse --all --for 1m",
         offered.keys, own.keys
     );
