@@ -113,7 +113,7 @@ pub(super) const GATE_WAIVERS: [(CauseCode, &str); 10] = [
     ),
     (
         CauseCode::UNKEPT_WRITES,
-        "A second master whose writes can't be kept in files syncs anyway, and loses them, and `finalize` doesn't wait for a replica that is keeping its files.",
+        "A second master whose writes can't be kept in files syncs anyway, and loses them, and `finalize` doesn't wait for a replica that is keeping its files, or that refuses an `empty-master`.",
     ),
     (
         CauseCode::ROUTE_BROKEN,

@@ -619,7 +619,7 @@ impl Transaction {
                 if at <= now
                     && self.paused.is_none()
                     && !self.awaits_rollback(now)
-                    && self.replica_to_keep().is_none()
+                    && self.held_sync().is_none()
                     && self.await_answers(now) =>
             {
                 self.begin_finalize();

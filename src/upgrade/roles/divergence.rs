@@ -128,13 +128,26 @@ pub fn are_writes_settled(transaction: &Transaction, node: &PeerName, history: &
 }
 
 impl Transaction {
-    /// Returns a replica that is waiting for its files to be kept. After `finalize`, nothing would hold its sync.
-    pub(crate) fn replica_to_keep(&self) -> Option<&PeerName> {
+    /// Explains why a replica's sync is held, if it would delete writes that are in no other place. After `finalize`, nothing would
+    /// hold it.
+    pub(crate) fn held_sync(&self) -> Option<String> {
         let repairs = self.repairs().filter(|_| !self.waives(CauseCode::UNKEPT_WRITES))?;
-        let is_waiting = |(node, copy): &(&PeerName, &DivergedCopy)| {
-            copy.keeping == Keeping::Due && self.topology.members.get(*node).is_some_and(|view| !view.in_sync)
+        let is_waiting = |node: &PeerName| self.topology.members.get(node).is_some_and(|view| !view.in_sync);
+        let is_withheld = |(replica, master): &(&PeerName, &PeerName)| {
+            is_waiting(replica) && self.topology.master_of(replica) == Some(master)
         };
-        repairs.diverged.iter().find(is_waiting).map(|(node, _)| node)
+        if let Some((replica, master)) = repairs.withheld.iter().find(is_withheld) {
+            return Some(format!(
+                "{master} has restarted without the data of {replica}, and finalize would let a sync delete that; resolve \
+                 empty-master as segue upgrade explain describes, or give that data up with segue upgrade waive unkept-writes"
+            ));
+        }
+        let (replica, _) =
+            repairs.diverged.iter().find(|(node, copy)| copy.keeping == Keeping::Due && is_waiting(node))?;
+        Some(format!(
+            "{replica} may have writes that the master lacks, and is keeping them in files; run finalize again afterwards, or give \
+             them up with segue upgrade waive unkept-writes"
+        ))
     }
 
     /// Returns whether the operator has accepted the loss of a node's data that can't be kept. A second master's may also hold up a
@@ -213,25 +226,36 @@ mod tests {
         state::Entry,
     };
 
+    /// `repairs` gets a replica that is out of sync, and its master.
+    fn is_finalize_refused(repairs: impl FnOnce(PeerName, PeerName) -> Repairs) -> bool {
+        let mut upgrade = upgraded();
+        let master = upgrade.topology.master().unwrap().clone();
+        let (replica, view) = upgrade.topology.members.iter_mut().find(|(node, _)| **node != master).unwrap();
+        view.in_sync = false;
+        upgrade.observed.as_mut().unwrap().repairs = Some(repairs(replica.clone(), master));
+        let mut state = State::default();
+        state.transaction = Some(upgrade);
+        let finalize =
+            Entry::Command { who: "operator".to_owned(), command: Command::Finalize, at: Timestamp(0) };
+        matches!(state.apply(finalize), EntryResponse::Rejected(_))
+    }
+
     #[test]
     fn finalize_is_refused_while_a_replica_keeps_its_files() {
         for (keeping, is_refused) in [(Keeping::Due, true), (Keeping::Failed(String::new()), false)] {
-            let mut upgrade = upgraded();
-            let master = upgrade.topology.master().unwrap().clone();
-            let (replica, view) =
-                upgrade.topology.members.iter_mut().find(|(node, _)| **node != master).unwrap();
-            view.in_sync = false;
-            let diverged =
-                [(replica.clone(), DivergedCopy { position: (String::new(), 0), master, keeping })].into();
-            upgrade.observed.as_mut().unwrap().repairs = Some(Repairs { diverged, ..Repairs::default() });
-            let mut state = State::default();
-            state.transaction = Some(upgrade);
-            let response = state.apply(Entry::Command {
-                who: "operator".to_owned(),
-                command: Command::Finalize,
-                at: Timestamp(0),
-            });
-            assert_eq!(matches!(response, EntryResponse::Rejected(_)), is_refused, "{response:?}");
+            let diverged = |replica, master| Repairs {
+                diverged: [(replica, DivergedCopy { position: (String::new(), 0), master, keeping })].into(),
+                ..Repairs::default()
+            };
+            assert_eq!(is_finalize_refused(diverged), is_refused);
         }
+    }
+
+    #[test]
+    fn finalize_is_refused_while_a_replica_is_withheld_from_its_master() {
+        let withheld =
+            |replica, master| Repairs { withheld: [(replica, master)].into(), ..Repairs::default() };
+        assert!(is_finalize_refused(withheld));
+        assert!(!is_finalize_refused(|replica, _| withheld(replica, "a former master".into())));
     }
 }

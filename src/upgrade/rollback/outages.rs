@@ -86,7 +86,14 @@ impl Transaction {
                     );
                 }
             }
-            ServerReport::Withheld(Some(master)) => drop(repairs.withheld.insert(node, master)),
+            ServerReport::Withheld(Some(master)) => {
+                let notice = format!(
+                    "{master} has restarted without the data of this replica, which therefore doesn't sync"
+                );
+                if repairs.withheld.insert(node.clone(), master.clone()) != Some(master) {
+                    self.notice(&node, notice);
+                }
+            }
             ServerReport::Withheld(None) => drop(repairs.withheld.remove(&node)),
             ServerReport::RestartedUnwatched => drop(repairs.unwatched.insert(node)),
             ServerReport::UnconfirmedStart => drop(repairs.unconfirmed_starts.insert(node)),

@@ -514,12 +514,9 @@ impl State {
         if let Some(why) = self.running().and_then(|running| refusal_for_harm(running, &command)) {
             return EntryResponse::Rejected(why);
         }
-        let unkept = self.running().filter(awaits_decision).and_then(Transaction::replica_to_keep);
-        if let Some(replica) = unkept.filter(|_| command == Command::Finalize) {
-            return EntryResponse::Rejected(format!(
-                "{replica} may have writes that the master lacks, and is keeping them in files; run finalize again afterwards, or give \
-                 them up with segue upgrade waive unkept-writes"
-            ));
+        let held_sync = self.running().filter(awaits_decision).and_then(Transaction::held_sync);
+        if let Some(why) = held_sync.filter(|_| command == Command::Finalize) {
+            return EntryResponse::Rejected(why);
         }
         let outgrown = self.running().and_then(Transaction::standby_in_forced_upgrade);
         if let Some(standby) = outgrown.filter(|_| command == Command::Finalize) {
