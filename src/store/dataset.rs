@@ -5,6 +5,10 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Dataset {
     pub keys: u64,
+    /// How many of those keys have a TTL.
+    pub expiring_keys: u64,
+    /// How many keys the server has found expired since its start, including those in its files. `None` if it doesn't report that.
+    pub expired_keys: Option<u64>,
     /// The replication ID.
     pub history: String,
     /// The previous replication ID, if this history continues another one after a promotion or a restart from a snapshot.
@@ -27,16 +31,26 @@ impl Dataset {
     /// counts as empty as long as it has fewer than half of the replica's keys.
     #[must_use]
     pub fn is_wiped_by(&self, master: &Self) -> bool {
-        let is_empty = master.keys == 0 || master.earlier_history.is_none() && self.dwarfs_restarted(master);
+        let has_expired_all = master.expired_keys.is_some() && self.keys_expected_in(master) == 0;
+        let is_empty = master.keys == 0 && !has_expired_all
+            || master.earlier_history.is_none() && self.dwarfs_restarted(master);
         self.would_be_replaced_by(master) && is_empty
     }
 
-    /// Returns whether `master` has started while this replica was disconnected, and has fewer than half of its keys.
+    /// Returns whether `master` has started while this replica was disconnected, and has fewer than half of its keys, not
+    /// counting those that have expired.
     #[must_use]
     pub fn dwarfs_restarted(&self, master: &Self) -> bool {
         /// Tolerance for comparing uptimes, which servers report in whole seconds.
         const ROUNDING: Duration = Duration::from_secs(2);
-        master.uptime <= self.unlinked_for.saturating_add(ROUNDING) && master.keys < self.keys / 2
+        master.uptime <= self.unlinked_for.saturating_add(ROUNDING)
+            && master.keys < self.keys_expected_in(master) / 2
+    }
+
+    /// Returns how many of this replica's keys `master` should still have. A replica counts an expired key until its master deletes it.
+    fn keys_expected_in(&self, master: &Self) -> u64 {
+        let expired = master.expired_keys.unwrap_or(u64::MAX).min(self.expiring_keys);
+        self.keys.saturating_sub(expired)
     }
 
     /// Returns whether this dataset may have writes that `master` lacks. Unlike [`Self::would_be_replaced_by`], that includes the
@@ -103,6 +117,24 @@ mod tests {
         assert!(replica.is_ahead_of(&restarted("a", 899)));
         assert!(replica.is_ahead_of(&restarted("before a", 900)));
         assert!(!replica.is_ahead_of(&restarted("a", 900)), "its keys have only expired");
+    }
+
+    #[test]
+    fn keys_that_have_expired_are_not_lost() {
+        let replica =
+            |keys, expiring_keys| Dataset { keys, expiring_keys, history: "a".into(), ..Dataset::default() };
+        for (replica, keys, expired_keys, wipes, what) in [
+            (replica(100, 80), 20, Some(80), false, "most have expired"),
+            (replica(100, 100), 0, Some(100), false, "all have expired"),
+            (replica(100, 80), 20, Some(0), true, "they are lost before their time"),
+            (replica(100, 10), 20, Some(900), true, "other keys have expired"),
+            (replica(100, 80), 20, None, false, "they may have expired"),
+            (replica(100, 80), 9, None, true, "the others are lost too"),
+            (replica(100, 100), 0, None, true, "nothing shows that it has loaded any"),
+        ] {
+            let master = Dataset { keys, expired_keys, history: "b".into(), ..Dataset::default() };
+            assert_eq!(replica.is_wiped_by(&master), wipes, "{what}");
+        }
     }
 
     #[test]

@@ -64,6 +64,8 @@ pub enum Presence {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LastKnown {
     pub keys: u64,
+    /// How many of those keys have a TTL.
+    pub expiring_keys: u64,
     /// The memory that the server had allocated.
     pub used_bytes: u64,
     /// Whether the server was appending each write to a log that also had all earlier ones.

@@ -52,6 +52,7 @@ impl World {
         self.sidecars[at].last_run = Some(server.run);
         self.sidecars[at].last_known = Some(LastKnown {
             keys: server.data.offset,
+            expiring_keys: 0,
             used_bytes: 0,
             has_current_log: self.setup.is_durable,
             log_bytes: 0,

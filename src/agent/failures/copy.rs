@@ -41,11 +41,13 @@ impl Round<'_> {
         let leads = loaded.is_some_and(|own| self.may_accept_writes(own));
         let led_when_last_seen = sightings.last.as_ref().is_some_and(|(_, at)| sightings.led_at == Some(*at));
         let demoted = sightings.last.as_ref().filter(|_| sightings.has_yielded);
+        let known = self.upkeep.last_known();
         Some(DataCopy {
             yielded_to: demoted.and_then(|(own, _)| self.node.followed_node(own)),
             has_led_to_the_end: if loaded.is_some() { leads } else { led_when_last_seen },
-            had_log: self.upkeep.last_known().is_some_and(|known| known.has_current_log),
-            keys: self.upkeep.last_known().map(|known| known.keys),
+            had_log: known.as_ref().is_some_and(|known| known.has_current_log),
+            keys: known.as_ref().map(|known| known.keys),
+            expiring_keys: known.map(|known| known.expiring_keys).filter(|keys| *keys > 0),
             run: loaded.and_then(|own| own.run_id.clone()),
             is_original: !self.is_changed(),
             is_hung: self.transaction.outage_of(name) == Some(ServerOutage::Hung),

@@ -171,6 +171,8 @@ impl Info {
         let uptime = seconds("uptime_in_seconds").filter(|_| !self.is_set("loading"))?;
         Some(Dataset {
             keys: self.keys(),
+            expiring_keys: self.expiring_keys(),
+            expired_keys: self.expired_keys(),
             history: self.replication_id()?.to_owned(),
             earlier_history: self.second_replication_id().map(str::to_owned),
             offset: self.offset().unwrap_or_default(),
@@ -180,6 +182,13 @@ impl Info {
             // A replica that has never had a link reports -1, or the time since the epoch.
             unlinked_for: seconds("master_link_down_since_seconds").map_or(uptime, |down| down.min(uptime)),
         })
+    }
+
+    /// A master skips the expired keys in a snapshot, and counts them only from 7.0 on. From an append-only file, it loads all.
+    fn expired_keys(&self) -> Option<u64> {
+        let reports_all = self.get("rdb_last_load_keys_expired").is_some() || self.is_set("aof_enabled");
+        let skipped = self.number("rdb_last_load_keys_expired");
+        reports_all.then(|| self.number("expired_keys").saturating_add(skipped))
     }
 
     pub fn keys(&self) -> u64 {

@@ -66,25 +66,37 @@ pub(super) fn select(revival: &Revival, shard: &[PeerName], kept_files: &KeptFil
     Selection { chosen: Some(ChosenCopy { node: node.clone(), copy: copy.clone(), assurance }), doubts }
 }
 
-/// Rules out the copy of a master that has restarted without the data of a running replica: one that is `withheld` from it, or that
-/// has another history and more than twice the keys of its files. That copy is the latest, but lacks most of the data.
+/// Rules out the copy of a master that has restarted without the data of a replica: one that is `withheld` from it, or a running
+/// one with another history and far more keys than the master's files. That copy is the latest, but lacks most of the data.
 /// Returns `None` if that isn't the case.
 pub(super) fn without_depleted_master(
     revival: &Revival,
     withheld: &BTreeMap<PeerName, PeerName>,
 ) -> Option<Revival> {
     let own = revival.copies.get(&revival.master).filter(|own| own.obstacle.is_none())?;
-    let own_keys = own.keys?;
-    let (node, keys) = revival.copies.iter().find_map(|(node, other)| {
-        let is_rival = other.source == CopySource::Memory && !shares_history(own, other);
-        let keys = other.keys.filter(|_| is_rival)?;
+    let is_dwarfed_by = |other: &DataCopy| {
+        let lasting_keys =
+            other.keys.unwrap_or_default().saturating_sub(other.expiring_keys.unwrap_or_default());
+        other.source == CopySource::Memory && own.keys.is_some_and(|keys| keys < lasting_keys / 2)
+    };
+    let (node, other) = revival.copies.iter().find(|(node, other)| {
         // Its clients may have written many keys since the restart.
-        let is_withheld = withheld.get(node) == Some(&revival.master);
-        (is_withheld || !own.is_serving() && own_keys < keys / 2).then_some((node, keys))
+        let is_withheld = withheld.get(*node) == Some(&revival.master) && other.source != CopySource::Nothing;
+        !shares_history(own, other) && (is_withheld || !own.is_serving() && is_dwarfed_by(other))
     })?;
     // The keys may also have been deleted while that replica had no link, so the operator gets the facts.
+    let counts = own
+        .keys
+        .zip(other.keys)
+        .map(|(own, other)| format!(", and now has {own} keys against {other} there"));
+    let alternative = if own.is_serving() {
+        "; if its data is right, run the command in the alarm empty-master instead"
+    } else {
+        ""
+    };
     let obstacle = Some(format!(
-        "it has restarted without the data of {node}, and now has {own_keys} keys against {keys} there; its writes since then would be kept only in files"
+        "it has restarted without the data of {node}{}; its writes since then would be kept only in files{alternative}",
+        counts.unwrap_or_default()
     ));
     let mut judged = revival.clone();
     judged.copies.insert(revival.master.clone(), DataCopy { obstacle, ..own.clone() });

@@ -183,6 +183,25 @@ fn a_serving_master_is_ruled_out_only_by_a_replica_that_is_withheld_from_it() {
 }
 
 #[test]
+fn the_files_of_a_withheld_replica_rule_out_its_master_s_too() {
+    let is_ruled_out_by = |other: DataCopy| {
+        let revival = revival(&[log(FAILED_AT_S), other]);
+        without_depleted_master(&revival, &[("n2".into(), "n1".into())].into()).is_some()
+    };
+    assert!(is_ruled_out_by(log(FAILED_AT_S - 30)));
+    assert!(!is_ruled_out_by(DataCopy { source: CopySource::Nothing, ..DataCopy::default() }));
+}
+
+#[test]
+fn a_replica_s_expiring_keys_do_not_rule_out_its_master() {
+    for (expiring_keys, is_ruled_out) in [(None, true), (Some(80), false)] {
+        let replica = DataCopy { keys: Some(100), expiring_keys, ..memory(9) };
+        let revival = revival(&[DataCopy { keys: Some(20), ..log(FAILED_AT_S) }, replica]);
+        assert_eq!(without_depleted_master(&revival, &BTreeMap::new()).is_some(), is_ruled_out);
+    }
+}
+
+#[test]
 fn a_doubt_explains_a_log_without_an_age() {
     let shrunk = DataCopy { source: CopySource::Log, ..DataCopy::default() };
     assert!(describe_copy(&"n1".into(), &shrunk, 0).contains("have shrunk since the last poll"));

@@ -243,6 +243,44 @@ fn a_rollback_replaces_such_a_master_while_it_serves_and_keeps_its_new_writes() 
     Ok(())
 }
 
+#[test]
+fn neither_finalize_nor_a_crash_of_all_servers_gives_up_the_replicas_data_unasked() -> Result<()> {
+    let (site, _) = with_depleted_master()?;
+    site.segue(0, "upgrade waive server-crashed")?;
+    let is_agreed =
+        || Ok(site.segue(0, "upgrade status")?.contains("has restarted without the data").then_some(()));
+    wait_for(SYNC_TIME_MAX, is_agreed)?.context("the journal doesn't show the refusal")?;
+    assert_fails_with(site.segue(0, "upgrade finalize"), &["finalize would let a sync delete"])?;
+    for node in &site.nodes {
+        node.ask::<()>("SAVE")?;
+    }
+    site.nodes.iter().try_for_each(Node::crash)?;
+    assert_rollback_restores_the_keys(&site)
+}
+
+#[test]
+fn replicas_sync_from_a_master_whose_keys_have_expired_during_its_restart() -> Result<()> {
+    for persistence in ["appendonly yes\n", "save 900 1\n"] {
+        let mut site = trio(&RELEASES, persistence)?;
+        site.init(&[], "")?;
+        site.upgrade("start --to redis-8.0")?;
+        let master = &site.nodes[site.masters()[0]];
+        await_saved_role(master, false)?;
+        (0..99).try_for_each(|number| master.ask::<()>(&format!("SET brief-{number} 1 EX 3")))?;
+        master.ask::<()>("SET lasting 1")?;
+        // The replicas then can't resume from the snapshot at the stop.
+        master.ask::<()>("SAVE")?;
+        master.ask::<()>("SET unsaved 1")?;
+        site.nodes.iter().try_for_each(|node| await_key(node, "unsaved"))?;
+        master.crash()?;
+        std::thread::sleep(std::time::Duration::from_secs(3));
+        master.start(RELEASES[1], &[])?;
+        master.ask::<()>("SET since-restart 1")?;
+        site.nodes.iter().try_for_each(|node| await_key(node, "since-restart"))?;
+    }
+    Ok(())
+}
+
 /// Starts an upgrade that pauses after the switchover, because the old master can't be upgraded. Returns the new master's index.
 fn pause_after_the_switchover(site: &mut Site) -> Result<usize> {
     let port = site.nodes[0].port;
