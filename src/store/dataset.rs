@@ -7,6 +7,8 @@ pub struct Dataset {
     pub keys: u64,
     /// How many of those keys have a TTL.
     pub expiring_keys: u64,
+    /// How many have fields with a TTL. No server reports how many of those have expired entirely.
+    pub keys_with_expiring_fields: u64,
     /// How many keys the server has found expired since its start, including those in its files. `None` if it doesn't report that.
     pub expired_keys: Option<u64>,
     /// The replication ID.
@@ -50,7 +52,7 @@ impl Dataset {
     /// Returns how many of this replica's keys `master` should still have. A replica counts an expired key until its master deletes it.
     fn keys_expected_in(&self, master: &Self) -> u64 {
         let expired = master.expired_keys.unwrap_or(u64::MAX).min(self.expiring_keys);
-        self.keys.saturating_sub(expired)
+        self.keys.saturating_sub(expired).saturating_sub(self.keys_with_expiring_fields)
     }
 
     /// Returns whether this dataset may have writes that `master` lacks. Unlike [`Self::would_be_replaced_by`], that includes the
@@ -128,6 +130,13 @@ mod tests {
             (replica(100, 100), 0, Some(100), false, "all have expired"),
             (replica(100, 80), 20, Some(0), true, "they are lost before their time"),
             (replica(100, 10), 20, Some(900), true, "other keys have expired"),
+            (
+                Dataset { keys_with_expiring_fields: 80, ..replica(100, 0) },
+                20,
+                Some(0),
+                false,
+                "their fields have expired",
+            ),
             (replica(100, 80), 20, None, false, "they may have expired"),
             (replica(100, 80), 9, None, true, "the others are lost too"),
             (replica(100, 100), 0, None, true, "nothing shows that it has loaded any"),

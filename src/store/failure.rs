@@ -64,7 +64,7 @@ pub enum Presence {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LastKnown {
     pub keys: u64,
-    /// How many of those keys have a TTL.
+    /// At most this many of those keys can expire, by their own TTL or by those of their fields.
     pub expiring_keys: u64,
     /// The memory that the server had allocated.
     pub used_bytes: u64,

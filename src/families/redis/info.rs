@@ -172,6 +172,7 @@ impl Info {
         Some(Dataset {
             keys: self.keys(),
             expiring_keys: self.expiring_keys(),
+            keys_with_expiring_fields: self.keys_with_expiring_fields(),
             expired_keys: self.expired_keys(),
             history: self.replication_id()?.to_owned(),
             earlier_history: self.second_replication_id().map(str::to_owned),

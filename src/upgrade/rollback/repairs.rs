@@ -182,7 +182,7 @@ pub struct DataCopy {
     /// The number of keys that the server had when the sidecar last saw it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys: Option<u64>,
-    /// How many of them had a TTL, if any.
+    /// How many of them could expire, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiring_keys: Option<u64>,
     /// Whether the server was accepting writes when the sidecar last saw it.

@@ -81,7 +81,7 @@ impl PersistenceWatch {
         let written_until = self.observe_writes(info, status.offset);
         self.known = Some(LastKnown {
             keys: info.keys(),
-            expiring_keys: info.expiring_keys(),
+            expiring_keys: info.expiring_keys().saturating_add(info.keys_with_expiring_fields()),
             used_bytes: info.number("used_memory"),
             has_current_log,
             log_bytes: info.number("aof_current_size"),
