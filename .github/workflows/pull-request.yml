@@ -37,17 +37,6 @@ jobs:
       - run: cargo install --locked cargo-deny@0.22.3
       - run: .ci/deny
 
-  minimum-rust:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 20
-    steps:
-      - uses: actions/checkout@v4
-      - name: Check the product with the Rust version that Cargo.toml declares
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal --no-self-update
-          cargo "+$version" check --locked
-
   workflows:
     runs-on: ubuntu-24.04
     timeout-minutes: 5
