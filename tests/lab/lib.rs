@@ -40,7 +40,7 @@ pub mod kubernetes;
 pub mod load;
 pub mod machine;
 pub mod netns;
-mod node_js;
+pub mod node_js;
 pub mod port;
 pub mod programs;
 pub mod progress;

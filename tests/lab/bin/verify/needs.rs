@@ -4,10 +4,20 @@ use std::env;
 
 use anyhow::{Context, Result};
 use segue_lab::{
-    browser, debian_root, earlier, kaitai, kubernetes, netns, programs::Programs, progress::Progress, stores,
+    browser, debian_root, earlier, kaitai, kubernetes, netns, node_js, programs::Programs,
+    progress::Progress, stores,
 };
 
 use crate::{Arguments, suites::Part};
+
+/// The tests that run client libraries for Node.js.
+const WITH_NODE_JS: [&str; 5] = [
+    "sentinels::sentinels_follow_an_upgrade_from",
+    "sentinels::sentinels_of_valkey_follow",
+    "shards::a_cluster_with_shards_goes_from",
+    "harm::job_queues",
+    "master_link::libraries::",
+];
 
 /// A set of tests to skip, and the reason for skipping them.
 pub struct Skip {
@@ -41,6 +51,7 @@ pub fn fetch(arguments: &Arguments) -> Result<Vec<Skip>> {
         ("page::a", has_browser()),
         ("page::losses", has_browser()),
     ];
+    needs.extend(WITH_NODE_JS.map(|tests| (tests, node_js::require())));
 
     let runs = |part| {
         arguments.end_to_end || arguments.all && arguments.names.is_empty() && arguments.includes(part)
