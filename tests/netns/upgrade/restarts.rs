@@ -58,6 +58,17 @@ fn a_cluster_has_a_master_again_after_the_new_ones_host_was_restarted() -> Resul
     lab.assert_all_run("8.0.")
 }
 
+/// Under a pin to 6.0, each replica has a replication ID of its own, and only the snapshot has the master's.
+#[test]
+fn a_restarted_master_s_old_snapshot_does_not_win_over_replicas_with_ids_of_their_own() -> Result<()> {
+    let lab = Cluster::start(Plan::on_hosts("redis-6.0", "redis-8.0"))?;
+    upgrade(&lab)?;
+    let mut master = lab.master()?.connect()?;
+    redis::cmd("SET").arg("saved").arg("1").exec(&mut master)?;
+    redis::cmd("SAVE").exec(&mut master)?;
+    assert_a_restarted_master_is_replaced(&lab, lab.plan.to, lab.node(0)?)
+}
+
 #[test]
 fn a_cluster_has_a_master_again_after_a_restart_when_its_upgrade_is_over() -> Result<()> {
     let lab = Cluster::start(Plan::on_hosts("redis-6.0", "redis-8.0"))?;
