@@ -80,9 +80,10 @@ pub(crate) const REFUSALS: &[Advice] = &[
          refusing node (--node selects it). An open upgrade then waits until you raise losses_max on every node"),
     advice(&["empty-master"], "During an upgrade, the master is empty, or has restarted with less than half of the replica's keys. The replica keeps its data.",
         "if the master has lost its data, segue upgrade rollback offers a replica's copy instead, and keeps the master's newer writes \
-         in files. Or stop the master, copy its files, which a sync will overwrite, and let Sentinel or the Redis Cluster fail over; if nothing does, promote the replica \
-         with the newest data (REPLICAOF NO ONE, or in a Redis Cluster CLUSTER FAILOVER FORCE). If the master's data is right, as when \
-         the journal shows that the replica was a second master, save what you need from the replica, and run the command in the message"),
+         in files. Or stop the master, copy its files, which a sync will overwrite, and let Sentinel or the Redis Cluster fail over; \
+         if nothing does, promote the replica with the newest data (REPLICAOF NO ONE, or in a Redis Cluster CLUSTER FAILOVER FORCE). If \
+         the master's data is right, as when the journal shows that the replica was a second master, save what you need from the \
+         replica, and run the command in the message"),
     advice(&["deposed-master"], "During an upgrade, the old master has restarted as a master. The replica keeps its data.",
         "start the old master's sidecar, which demotes it, and correct the replicaof options of both servers; or, to keep the old \
          master's data instead, run REPLICAOF NO ONE on it"),

@@ -14,7 +14,7 @@ use segue_api::{RefusalStatus, TranslationChange, TranslationStatus, code::Code}
 use segue_config::{Config, StoreAddress, hook::Hook};
 use segue_core::{PeerName, Protocol, Release, StreamPosition};
 use segue_redis::Redis;
-use segue_relay::{ChangeError, DataLosses, ReplicationStatus};
+use segue_relay::{ChangeError, DataLosses, ReplicationStatus, unfit_master::RefusedSync};
 use segue_store::cause::Cause;
 use segue_upgrade::steps::Generation;
 use tokio::sync::oneshot;
@@ -168,6 +168,10 @@ impl Links for Handle {
 
     async fn pin_release(&self, release: Option<Release>, _: String) {
         self.lock().sidecars[self.node].is_pinned = release.is_some();
+    }
+
+    fn refused_syncs(&self) -> Vec<RefusedSync> {
+        Vec::new()
     }
 
     fn yield_pin(&self, _: &str) {

@@ -7,7 +7,7 @@ use segue_api::{TranslationChange, TranslationStatus};
 use segue_core::{PeerName, Release};
 use segue_relay::{
     ChangeError, TermEnding,
-    unfit_master::{self, SyncRules},
+    unfit_master::{self, RefusedSync, SyncRules},
 };
 
 use super::relay::Sidecar;
@@ -34,6 +34,8 @@ pub trait Links: Sync {
     fn end_translation_of(&self, who: &str, ending: TermEnding);
     /// See [`segue_relay::refresh_releases`].
     async fn refresh_releases(&self);
+    /// See [`unfit_master::refused_syncs`].
+    fn refused_syncs(&self) -> Vec<RefusedSync>;
 }
 
 #[async_trait]
@@ -48,6 +50,10 @@ impl Links for Sidecar {
 
     async fn pin_release(&self, release: Option<Release>, who: String) {
         self.change(move |relay| relay.pin_release(release, &who)).await;
+    }
+
+    fn refused_syncs(&self) -> Vec<RefusedSync> {
+        unfit_master::refused_syncs(&self.0)
     }
 
     fn yield_pin(&self, why: &str) {

@@ -13,10 +13,7 @@ use segue_config::{
 use segue_core::{PeerName, Protocol, Release, StreamPosition};
 use segue_hosts::hooks;
 use segue_intercept::{fixed_address, replicas};
-use segue_relay::{
-    DataLosses, RelayContext, ReplicationStatus,
-    unfit_master::{self, RefusedSync},
-};
+use segue_relay::{DataLosses, RelayContext, ReplicationStatus};
 use segue_store::cause::Cause;
 use tokio::task::spawn_blocking;
 
@@ -54,12 +51,6 @@ pub trait Relay: Send + Sync {
     #[doc(hidden)]
     fn rejects_login(&self, _node: &PeerName) -> bool {
         false
-    }
-
-    /// See [`unfit_master::refused_syncs`].
-    #[doc(hidden)]
-    fn refused_syncs(&self, _age_max: Duration) -> Vec<RefusedSync> {
-        Vec::new()
     }
 
     #[doc(hidden)]
@@ -153,10 +144,6 @@ impl Relay for Sidecar {
 
     fn refused_peers(&self, age_max: Duration) -> Vec<RefusalStatus> {
         self.0.refused_peers(age_max)
-    }
-
-    fn refused_syncs(&self, age_max: Duration) -> Vec<RefusedSync> {
-        unfit_master::refused_syncs(&self.0, age_max)
     }
 
     fn position_of(&self, replica: &PeerName) -> Option<StreamPosition> {

@@ -2,7 +2,7 @@
 //!
 //! The relay that carries the link may be the master's or the replica's, so either sidecar reports the refusal.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, mem};
 
 use segue_core::PeerName;
 use segue_relay::unfit_master::{self, RefusedSync, SyncRules};
@@ -15,9 +15,6 @@ use segue_upgrade::{
 
 use super::{Round, report_about};
 use crate::node::change::{is_rolling_back, restarts_server};
-
-/// Replicas retry every second, so an older refusal no longer applies.
-const REFUSAL_AGE_MAX: Duration = Duration::from_secs(3);
 
 /// Returns the rules for the relay. Unless this sidecar `is_informed` of the latest decisions, it only upholds earlier refusals.
 pub fn sync_rules(running: Option<&Transaction>, is_informed: bool) -> SyncRules {
@@ -72,7 +69,8 @@ fn superseded_replicas(transaction: &Transaction) -> BTreeMap<PeerName, PeerName
 impl Round<'_> {
     pub(super) async fn report_withheld_syncs(&self) {
         let Self { node, transaction, .. } = self;
-        for RefusedSync { replica, master, reason } in &node.relay.refused_syncs(REFUSAL_AGE_MAX) {
+        let refused = mem::take(&mut *node.refused_syncs.lock());
+        for RefusedSync { replica, master, reason } in &refused {
             // A refusal from before a failover says nothing about the new master.
             if replica == master || transaction.topology.master_of(replica) != Some(master) {
                 continue;

@@ -12,6 +12,7 @@ use segue_api::settings::RefusedChange;
 use segue_base::log_throttle::LogThrottle;
 use segue_config::{Additions, Config, LinkTarget, SaveRoles, StoreAddress};
 use segue_core::{PeerName, Release};
+use segue_relay::unfit_master::RefusedSync;
 use segue_store::{
     cause::Cause,
     clients::Clients,
@@ -45,6 +46,8 @@ pub(crate) struct Node {
     /// The latest progress that the host's helper has reported.
     pub host_activity: Mutex<Option<Activity>>,
     pub translation_obstacles: Mutex<TranslationObstacles>,
+    /// The syncs that the relay has just refused, until they are acted on.
+    pub refused_syncs: Mutex<Vec<RefusedSync>>,
     additions: Arc<ArcSwap<Additions>>,
     log_throttle: LogThrottle,
 }
@@ -69,6 +72,7 @@ impl Node {
             poll_now: Notify::new(),
             host_activity: Mutex::default(),
             translation_obstacles: Mutex::default(),
+            refused_syncs: Mutex::default(),
             additions: environment.additions.clone(),
             log_throttle: LogThrottle::default(),
         }

@@ -34,6 +34,7 @@ pub async fn run(node: &Node, mesh: &Mesh, links: &dyn Links, on_change: impl Fn
             releases: releases.collect(),
             accepts_losses: state.running().is_some_and(Transaction::accepts_losses),
         });
+        *node.refused_syncs.lock() = links.refused_syncs();
         apply_pin(node, mesh, links, &state).await;
         if translation.follow(node, mesh, links, &state).await {
             on_change();

@@ -23,6 +23,8 @@ pub const UNKEPT: &str = "unkept-copy";
 
 /// How long after its master's start a replica may wait for its files to be kept. Its save may hang.
 const KEEPING_TIME_MAX: Duration = Duration::from_secs(15 * 60);
+/// Replicas retry every second, so an older refusal no longer applies.
+const REFUSAL_AGE_MAX: Duration = Duration::from_secs(3);
 /// A server reports its uptime in whole seconds.
 const UPTIME_ERROR_MAX: Duration = Duration::from_secs(1);
 
@@ -100,11 +102,11 @@ pub fn set_rules(context: &RelayContext, rules: SyncRules) {
     context.unfit_masters.superseded.set(rules.superseded);
 }
 
-/// Returns each replica's latest refusal, unless that is older than `age_max`.
+/// Returns each replica's latest refusal, if that still applies.
 #[must_use]
-pub fn refused_syncs(context: &RelayContext, age_max: Duration) -> Vec<RefusedSync> {
+pub fn refused_syncs(context: &RelayContext) -> Vec<RefusedSync> {
     let refused = context.unfit_masters.refused.lock();
-    refused.values().filter(|(_, at)| at.elapsed() <= age_max).map(|(sync, _)| sync.clone()).collect()
+    refused.values().filter(|(_, at)| at.elapsed() <= REFUSAL_AGE_MAX).map(|(sync, _)| sync.clone()).collect()
 }
 
 fn has_started_within(uptime: Duration, period: Duration) -> bool {
