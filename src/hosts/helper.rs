@@ -20,7 +20,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_api::assessment::Reading;
 use segue_config::host::Host;
 use segue_store::{
-    failure::StoredData,
+    failure::{MemoryLimit, StoredData},
     health::LoggedEnd,
     upkeep::{Activity, KeyCount},
 };
@@ -93,6 +93,12 @@ pub struct Request {
     /// Whether no failover manager may promote the server that is started, because its data may be outdated.
     #[serde(default)]
     pub bars_promotion: bool,
+    /// Whether the server was using an append-only file when the sidecar last saw it, if that is known.
+    #[serde(default)]
+    pub used_log: Option<bool>,
+    /// The limit that it had then.
+    #[serde(default)]
+    pub memory_limit: Option<MemoryLimit>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -190,6 +196,8 @@ impl Request {
             waives_access: false,
             doubts_load: false,
             bars_promotion: false,
+            used_log: None,
+            memory_limit: None,
         }
     }
 

@@ -68,12 +68,15 @@ pub struct LastKnown {
     pub expiring_keys: u64,
     /// The memory that the server had allocated.
     pub used_bytes: u64,
+    pub memory_limit: Option<MemoryLimit>,
     /// Whether the server was appending each write to a log that also had all earlier ones.
     pub has_current_log: bool,
     /// The size of that log.
     pub log_bytes: u64,
     /// The latest readings of that log since its last rewrite, oldest first.
     pub log_marks: Vec<LogMark>,
+    /// Whether logging was turned off.
+    pub is_log_off: bool,
     /// The server had no write beyond this offset. Pings and published messages may have advanced its offset further.
     pub written_until: u64,
     /// Number of changes since its last snapshot.
@@ -84,6 +87,22 @@ pub struct LastKnown {
     pub fails_to_rewrite: bool,
     /// For how long a replica had been without its link. `None` if it has had none since it started.
     pub unlinked_for: Option<Duration>,
+}
+
+/// The settings that decide whether a server evicts keys.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemoryLimit {
+    /// 0 if there is no limit.
+    pub bytes: u64,
+    pub policy: String,
+}
+
+impl LastKnown {
+    /// Returns whether the server was using a log, or `None` if that was incomplete.
+    #[must_use]
+    pub fn used_log(&self) -> Option<bool> {
+        (self.has_current_log || self.is_log_off).then_some(self.has_current_log)
+    }
 }
 
 /// The files that a server would load.

@@ -55,6 +55,8 @@ impl World {
             expiring_keys: 0,
             used_bytes: 0,
             has_current_log: self.setup.is_durable,
+            memory_limit: None,
+            is_log_off: !self.setup.is_durable,
             log_bytes: 0,
             // A simulated log has no size, and never lacks a write.
             log_marks: vec![LogMark { offset: u64::MAX, logged_bytes: 0 }],

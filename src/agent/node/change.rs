@@ -30,6 +30,7 @@ impl Node {
     }
 
     pub fn host_request(&self, task: Task, generation: Generation, transaction: &Transaction) -> Request {
+        let known = self.upkeep().and_then(|upkeep| upkeep.last_known()).unwrap_or_default();
         Request {
             task,
             transaction: transaction.id,
@@ -42,6 +43,8 @@ impl Node {
             needs_room: false,
             doubts_load: false,
             bars_promotion: false,
+            used_log: known.used_log(),
+            memory_limit: known.memory_limit,
             accepts_losses: accepts_losses(transaction, generation),
             waives_proof: transaction.waives(CauseCode::ONLY_COPY),
             waives_disk: transaction.waives(Code::DiskFull),

@@ -13,7 +13,10 @@ use segue_store::{
     driver::StoreStatus,
     upkeep::{Restored, Settings},
 };
-use segue_upgrade::{steps::ActionId, transaction::Transaction};
+use segue_upgrade::{
+    steps::{ActionId, Generation},
+    transaction::Transaction,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{StepContext, StepRun};
@@ -21,6 +24,8 @@ use crate::node::change::is_rolling_back;
 
 /// The file in the state directory that exists from a node's preflight until its upgrade is over.
 pub const FILE: &str = "upgrade-before.json";
+/// The settings without which a replica may be unable to sync.
+const LINK_LOGIN: [&str; 2] = ["masterauth", "masteruser"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OldStore {
@@ -39,6 +44,9 @@ pub struct OldStore {
     /// values.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub(crate) settings: Settings,
+    /// Whether the server has gone on running since then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    may_be_outdated: bool,
     /// Identifies the rollback that has begun to stop this server in place, after checking its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     stopped_in: Option<u64>,
@@ -102,7 +110,10 @@ impl StepContext<'_> {
     /// Merges the server's current settings into `old` and saves the record.
     pub(super) async fn record_settings(&self, mut old: OldStore, run: &mut StepRun<'_>) {
         match OptionFuture::from(self.node.upkeep().map(|upkeep| upkeep.settings())).await.transpose() {
-            Ok(settings) => old.settings.extend(settings.into_iter().flatten()),
+            Ok(settings) => {
+                old.settings.extend(settings.into_iter().flatten());
+                old.may_be_outdated = false;
+            }
             Err(error) => run.output.push(format!("the server's settings are not compared: {error}")),
         }
         if let Some(upkeep) = self.node.upkeep() {
@@ -135,12 +146,23 @@ impl StepContext<'_> {
 
     /// Restores the settings that the restart changed. Returns the names of those that could not be restored.
     pub(super) async fn restore_settings(&self, run: &mut StepRun<'_>) -> Result<Vec<String>, StepError> {
-        let Some((upkeep, old)) = self.node.upkeep().and_then(|upkeep| Some((upkeep, self.old_store()?)))
+        let Some((upkeep, mut old)) = self.node.upkeep().and_then(|upkeep| Some((upkeep, self.old_store()?)))
         else {
             return Ok(Vec::new());
         };
+        let is_rollback = self.node.target_generation(&self.transaction) == Generation::Old;
+        if is_rollback && old.may_be_outdated {
+            // The server has failed before its settings could be read again. Those from its config may be the newer ones.
+            let present = upkeep.settings().await?;
+            old.settings.retain(|name, _| {
+                LINK_LOGIN.contains(&&**name) && present.get(name).is_some_and(Vec::is_empty)
+            });
+        }
         let Restored { restored, lost } =
             upkeep.restore(&old.settings, &self.upgrade.ignore_settings).await?;
+        if !is_rollback {
+            self.outdate_settings();
+        }
         if !restored.is_empty() {
             let names = restored.join(", ");
             run.output.push(format!(
@@ -148,6 +170,14 @@ impl StepContext<'_> {
             ));
         }
         Ok(lost)
+    }
+
+    /// Records that the server goes on running, so that the operator may change its settings.
+    pub(super) fn outdate_settings(&self) {
+        let Some(old) = self.old_store().filter(|old| !old.may_be_outdated) else { return };
+        if let Err(error) = (OldStore { may_be_outdated: true, ..old }).write(&self.node.config().state.dir) {
+            tracing::warn!(%error, file = FILE, "cannot update the record: after a crash, a rollback undoes later changes of settings");
+        }
     }
 
     /// Returns the last lines of the server's log, formatted as a suffix for an error message. The result is empty if the sidecar

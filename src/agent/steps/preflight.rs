@@ -75,6 +75,7 @@ impl StepContext<'_> {
     async fn check_start(&self, own: &StoreStatus, run: &mut StepRun<'_>) -> Result<(), StepError> {
         self.await_known_managers()?;
         self.record_old_store(own, run).await;
+        self.outdate_settings();
         self.steps.evidence.health.take_baseline(&self.transaction).await;
         if self.runs_new_release(own)? { Ok(()) } else { self.check_both_start(run).await }
     }

@@ -31,6 +31,11 @@ fn a_rollback_needs_no_new_binary_that_starts() -> Result<()> {
 }
 
 #[test]
+fn a_rollback_needs_no_new_binary_that_answers() -> Result<()> {
+    assert_rolls_back("redis-6.2", |binary| fs::write(binary, "#!/bin/sh\nexec sleep 600\n"))
+}
+
+#[test]
 fn a_rollback_needs_no_new_binary_at_all() -> Result<()> {
     assert_rolls_back("redis-7.0", |binary| fs::remove_file(binary))
 }

@@ -3,6 +3,7 @@
 
 mod assessment;
 mod broken_build;
+mod changed_settings;
 mod loaded;
 mod only_copy;
 mod outside;

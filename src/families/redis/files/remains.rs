@@ -37,6 +37,28 @@ impl DataFiles {
         Ok(StoredData::Snapshot { age: age(saved_at(&snapshot)?), position: header::position(&snapshot) })
     }
 
+    /// Returns whether the append-only files have the newest data, although `appendonly` may have changed since this was recorded.
+    /// `polled` is its last known value in the server, and `configured` that in the config file.
+    pub(crate) fn is_log_in_use(&self, dir: &Path, polled: Option<bool>, configured: Option<bool>) -> bool {
+        match (polled, configured) {
+            (Some(true), _) => true,
+            (Some(false), _) | (None, Some(false)) => self.appends && self.has_later_log(dir),
+            (None, Some(true)) => self.appends || self.has_later_log(dir),
+            (None, None) => self.appends,
+        }
+    }
+
+    /// Returns whether there are append-only files with writes from after the snapshot's beginning, which a conversion preserves.
+    pub(crate) fn has_later_log(&self, dir: &Path) -> bool {
+        let is_outdated = saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > self.appended_at(dir));
+        !is_outdated && !self.log_parts(dir).is_empty()
+    }
+
+    /// Sets the append-only files aside, so that the snapshot takes their place.
+    pub(crate) fn retire_log(&self, dir: &Path) -> Result<()> {
+        self.set_aside(dir, &self.append_only(dir))
+    }
+
     /// Gives all data files, including those that were set aside, second names in a new directory, and returns that.
     ///
     /// # Errors
@@ -72,6 +94,32 @@ mod tests {
     use segue_store::upkeep::Settings;
 
     use super::*;
+
+    #[test]
+    fn a_log_is_in_use_according_to_the_latest_evidence() {
+        const YES: Option<bool> = Some(true);
+        const NO: Option<bool> = Some(false);
+        for (recorded, polled, configured, is_later, is_in_use, case) in [
+            (false, YES, None, false, true, "turned on, and saved since"),
+            (false, None, YES, true, true, "turned on, and the host has rebooted"),
+            (false, NO, YES, true, false, "a leftover"),
+            (false, None, None, true, false, "nothing has changed"),
+            (true, NO, YES, false, false, "turned off, and saved since"),
+            (true, None, NO, false, false, "likewise, and the host has rebooted"),
+            (true, NO, NO, true, true, "turned off, and not saved"),
+            (true, None, None, false, true, "nothing has changed"),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let log = dir.path().join("appendonly.aof");
+            fs::write(dir.path().join("dump.rdb"), "REDIS0009").unwrap();
+            fs::write(&log, "*1\r\n").unwrap();
+            let minute = Duration::from_secs(60);
+            let appended_at = if is_later { SystemTime::now() + minute } else { SystemTime::now() - minute };
+            fs::File::open(log).unwrap().set_modified(appended_at).unwrap();
+            let files = DataFiles { appends: recorded, ..DataFiles::of(&Settings::new()) };
+            assert_eq!(files.is_log_in_use(dir.path(), polled, configured), is_in_use, "{case}");
+        }
+    }
 
     #[test]
     fn a_log_counts_only_if_the_server_would_load_it() {

@@ -3,16 +3,18 @@
 //! This needs no table of defaults. A trial start of the current build shows what is missing from its config files, and a trial
 //! start of the target build shows what would change.
 
-use std::{collections::BTreeMap, os::unix::ffi::OsStrExt, path::PathBuf};
+use std::{collections::BTreeMap, os::unix::ffi::OsStrExt, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_hosts::helper::Reporter;
 use segue_redis::releases::{StoreVersion, settings::lacks_option};
 use segue_store::{
+    failure::MemoryLimit,
     finding::{Occasion, decide},
     upkeep::Settings,
 };
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::{
     Node,
@@ -21,6 +23,7 @@ use super::{
     server::{Running, ServerFiles},
 };
 use crate::{
+    assess,
     files::{LineEdit, Word, path_of},
     fit::{self, ConfigVerdict, Rejections, SettledConfig, TrialSetup},
     server::{
@@ -31,11 +34,16 @@ use crate::{
 
 /// Maximum number of rounds in which settings are added to the config. Each one may reveal a setting that depends on another.
 const ROUNDS_MAX: usize = 64;
+/// How long a rollback waits for the new build to start without data. The shard may have no master meanwhile.
+const ROLLBACK_TRIAL_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The edits that a server's config and ACL files need for a particular build.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Changes {
     settings: Settings,
+    /// What the config files had instead of each of those, which is empty if they had no such line.
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    replaced: Settings,
     /// Options that the build rejected in a trial start, in addition to those known from the release tables.
     dropped: Vec<String>,
     /// Users whose definitions in the files are outdated or missing, with their current `ACL LIST` line. `None` marks a deleted
@@ -76,6 +84,36 @@ impl Changes {
         save_points::keep(&mut files.config, level);
     }
 
+    /// Drops the changes that the operator may have superseded in `files` since they were worked out. `upgrade` holds the changes that
+    /// have been applied meanwhile, and `edits` those that will be undone.
+    pub fn yield_to(&mut self, files: &ServerFiles, upgrade: Option<&Self>, edits: &[LineEdit]) {
+        let present = configured(&self.settings, &reverted(files, edits));
+        self.settings
+            .retain(|name, _| self.replaced.get(name).is_none_or(|value| present.get(name) == Some(value)));
+        self.users.retain(|name, line| upgrade.is_none_or(|applied| applied.users.get(name) != Some(line)));
+    }
+
+    /// Adds the memory limit that the server had last, unless it would get that from `files` and these changes.
+    pub fn keep_limit(&mut self, limit: &MemoryLimit, files: &ServerFiles, edits: &[LineEdit]) {
+        let MemoryLimit { bytes, policy } = limit;
+        let last = Settings::from([
+            ("maxmemory".to_owned(), bytes.to_string().into()),
+            ("maxmemory-policy".to_owned(), policy.clone().into()),
+        ]);
+        let mut next = configured(&last, &reverted(files, edits));
+        next.retain(|_, value| !value.is_empty());
+        next.extend(self.settings.clone());
+        if assess::limits(&next, None) != assess::limits(&last, None) {
+            self.replaced.retain(|name, _| !last.contains_key(name));
+            self.settings.extend(last);
+        }
+    }
+
+    pub fn turn_on_log(&mut self) {
+        self.replaced.remove("appendonly");
+        self.settings.insert("appendonly".to_owned(), "yes".into());
+    }
+
     pub fn module_files(&self) -> Option<Vec<PathBuf>> {
         Some(
             self.loaded
@@ -112,7 +150,8 @@ impl Node<'_> {
         let level = target.level()?;
         let given = command_line(running, target)?;
         let setup = TrialSetup { build: target, given: &given, account, reporter: self.reporter };
-        let saved = self.read_saved(running, current, &setup, earlier.map(|(_, edits)| edits)).await?;
+        let edits = earlier.map(|(_, edits)| edits);
+        let saved = self.read_saved(running, current, &setup, edits).await?;
         let mut changes = unsaved(running, &saved, ignored)?;
 
         let mut wanted = earlier.map(|(settings, _)| settings.clone()).unwrap_or_default();
@@ -124,7 +163,7 @@ impl Node<'_> {
         let mut rejected = Rejections::default();
         for _ in 0..ROUNDS_MAX {
             let mut carried = files.clone();
-            changes.carry_over(&mut carried, level, earlier.map_or(&[], |(_, edits)| edits));
+            changes.carry_over(&mut carried, level, edits.unwrap_or_default());
             let SettledConfig { files: edited, verdict, effective: got } =
                 fit::settle(&setup, &carried, &mut rejected).await?;
             let places = misplaced(running, &edited, level);
@@ -145,6 +184,7 @@ impl Node<'_> {
             }
             changes.notes.extend(self.check_access(&verdict, target, earlier.is_some())?);
             changes.dropped = rejected.options;
+            changes.replaced = configured(&changes.settings, &reverted(files, edits.unwrap_or_default()));
             self.check_sandbox(running, current, &setup, &edited).await?;
             let hooks = &self.upgrade.hooks;
             // A hook may load further modules.
@@ -189,16 +229,17 @@ impl Node<'_> {
         let given_to =
             |build| anyhow::Ok([setup.given.to_vec(), logins(&running.effective, build)?].concat());
         let own = TrialSetup { build: current, given: &given_to(current)?, ..*setup };
-        let (why, edits) = match (own.settings_with(&running.files).await, edits) {
-            (Err(why), Some(edits)) => (why, edits),
-            (saved, _) => return saved,
+        let trial = own.settings_with(&running.files);
+        let Some(edits) = edits else { return trial.await };
+        let why = match timeout(ROLLBACK_TRIAL_TIME_MAX, trial).await {
+            Ok(Ok(saved)) => return Ok(saved),
+            Ok(Err(why)) => why,
+            Err(_) => anyhow!("it doesn't start within {ROLLBACK_TRIAL_TIME_MAX:?}"),
         };
         self.reporter.check()?;
         self.reporter.note(format!("the rollback continues without a trial of {}: {why:#}", current.name()));
-        let mut reverted = running.files.clone();
-        reverted.each().for_each(|file| file.revert(edits));
         let old = TrialSetup { given: &given_to(setup.build)?, ..*setup };
-        Ok(fit::settle(&old, &reverted, &mut Rejections::default()).await?.effective)
+        Ok(fit::settle(&old, &reverted(&running.files, edits), &mut Rejections::default()).await?.effective)
     }
 
     /// Fails if `target` would admit more than the running server, unless that is accepted. Returns the warnings.
@@ -248,6 +289,17 @@ impl Node<'_> {
         ));
         Ok(())
     }
+}
+
+fn reverted(files: &ServerFiles, edits: &[LineEdit]) -> ServerFiles {
+    let mut reverted = files.clone();
+    reverted.each().for_each(|file| file.revert(edits));
+    reverted
+}
+
+/// Returns what `files` have for each of these `settings`. A value is empty if there is no such line.
+fn configured(settings: &Settings, files: &ServerFiles) -> Settings {
+    settings.keys().map(|name| (name.clone(), files.config.value(name).unwrap_or_default())).collect()
 }
 
 /// Returns the running server's settings that define users, as config lines for `build`.

@@ -488,6 +488,9 @@ impl Node<'_> {
         let mut record = self.record().await?;
         self.installer().complete_move(&mut record)?;
         self.keep_files(&mut record)?;
+        if self.request.is_rollback && !record.is_prepared {
+            self.update_unexamined(&mut record)?;
+        }
         // The data come first, because a refusal has to leave everything as it is.
         if let Err(why) = self.fit_data(&mut record) {
             record.is_prepared = false;

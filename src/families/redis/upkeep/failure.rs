@@ -13,7 +13,7 @@ use segue_base::{net::is_own_ip, tls::TlsError};
 use segue_hosts::process::Process;
 use segue_store::{
     driver::DriverError,
-    failure::{FailureControl, LastKnown, Presence, StoredData},
+    failure::{FailureControl, LastKnown, MemoryLimit, Presence, StoredData},
     upkeep::Settings,
 };
 use tokio::{net::lookup_host, task::spawn_blocking, time::sleep};
@@ -83,9 +83,13 @@ impl PersistenceWatch {
             keys: info.keys(),
             expiring_keys: info.expiring_keys().saturating_add(info.keys_with_expiring_fields()),
             used_bytes: info.number("used_memory"),
+            memory_limit: info
+                .get("maxmemory_policy")
+                .map(|policy| MemoryLimit { bytes: info.number("maxmemory"), policy: policy.to_owned() }),
             has_current_log,
             log_bytes: info.number("aof_current_size"),
             log_marks,
+            is_log_off: !appends,
             written_until,
             unsaved_changes: info.number("rdb_changes_since_last_save"),
             fails_to_save: info.has_failed_save() && !info.is_set("rdb_bgsave_in_progress")
@@ -147,7 +151,12 @@ impl FailureControl for RedisDriver {
     }
 
     async fn examine_files(&self, settings: &Settings) -> Result<StoredData, DriverError> {
-        on_files(settings, DataFiles::examine).await
+        // The log may have been turned on since the settings were recorded.
+        let mut settings = settings.clone();
+        if self.last_known().is_some_and(|known| known.has_current_log) {
+            settings.insert("appendonly".to_owned(), "yes".into());
+        }
+        on_files(&settings, DataFiles::examine).await
     }
 
     async fn keep_newer_files(&self, settings: &Settings) -> Result<Option<PathBuf>, DriverError> {

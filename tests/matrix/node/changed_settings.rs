@@ -1,0 +1,78 @@
+//! Tests the rollback of crashed servers whose settings were changed during the upgrade.
+
+use std::{thread::sleep, time::Duration};
+
+use super::*;
+
+const RELEASES: [&str; 2] = ["redis-7.0", "redis-8.0"];
+/// Long enough for each sidecar to poll its server twice, and for files to differ in age.
+const POLLS_TIME: Duration = Duration::from_secs(3);
+
+/// Runs `changes` on every upgraded server, writes, runs `last` there too, and crashes them. Checks that the write outlasts the
+/// rollback and a later restart.
+fn assert_write_is_kept(mut site: Site, changes: &[&str], last: &str) -> Result<()> {
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    let on_all = |command: &str| site.nodes.iter().try_for_each(|node| node.ask::<()>(command));
+    on_all("SAVE")?;
+    changes.iter().try_for_each(|change| on_all(change))?;
+    sleep(POLLS_TIME);
+    site.nodes[site.masters()[0]].ask::<()>("SET kept 1")?;
+    sleep(POLLS_TIME);
+    on_all(last)?;
+    site.nodes.iter().try_for_each(Node::crash)?;
+
+    site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+    assert_all_run(&site, RELEASES[0])?;
+    let master = &site.nodes[site.masters()[0]];
+    ensure!(master.ask::<u8>("INCR kept")? == 2, "{changes:?}");
+    master.ask::<()>(last)?;
+    master.crash()?;
+    master.start(RELEASES[0], &[])?;
+    ensure!(master.ask::<u8>("GET kept")? == 2, "{changes:?}");
+    Ok(())
+}
+
+fn single(lines: &str) -> Result<Site> {
+    let site = site(&RELEASES, 1, lines)?;
+    site.start(RELEASES[0], &[])?;
+    Ok(site)
+}
+
+#[test]
+fn a_log_that_was_turned_on_is_loaded() -> Result<()> {
+    let turn_on = "CONFIG SET appendonly yes";
+    assert_write_is_kept(single("save 900 1\n")?, &[turn_on, "CONFIG REWRITE"], "PING")?;
+    assert_write_is_kept(trio(&RELEASES, "save 900 1\n")?, &[turn_on], "PING")
+}
+
+#[test]
+fn a_log_that_was_turned_off_yields_to_a_newer_snapshot() -> Result<()> {
+    let turn_off = "CONFIG SET appendonly no";
+    assert_write_is_kept(single("appendonly yes\n")?, &[turn_off], "SAVE")?;
+    assert_write_is_kept(single("appendonly yes\n")?, &[turn_off, "CONFIG REWRITE"], "SAVE")
+}
+
+#[test]
+fn changes_since_the_upgrade_outlast_a_crash() -> Result<()> {
+    let mut site = single("appendonly yes\nmaxmemory 3mb\nmaxmemory-policy allkeys-lru\ntimeout 100\n")?;
+    for unsaved in ["CONFIG SET tcp-keepalive 100", "ACL SETUSER gone on >a ~* +@all"] {
+        site.nodes[0].ask::<()>(unsaved)?;
+    }
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    let server = &site.nodes[0];
+    let saved = ["CONFIG SET timeout 200 tcp-keepalive 200", "ACL DELUSER gone", "CONFIG REWRITE"];
+    saved.iter().try_for_each(|change| server.ask::<()>(change))?;
+    server.ask::<()>("CONFIG SET maxmemory 1000000000")?;
+    (0..20).try_for_each(|number| server.ask::<()>(&format!("SETRANGE large-{number} 500000 x")))?;
+    sleep(POLLS_TIME);
+    server.crash()?;
+
+    site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+    assert_all_run(&site, RELEASES[0])?;
+    assert_settings(&site, &[("timeout", "200"), ("tcp-keepalive", "200"), ("maxmemory", "1000000000")])?;
+    assert_eq!(server.ask::<Vec<String>>("ACL USERS")?, ["default"]);
+    assert_eq!(server.ask::<Vec<String>>("KEYS large-*")?.len(), 20);
+    Ok(())
+}
