@@ -239,6 +239,8 @@ impl ConfigFiles {
                 Edit::Keep => continue,
                 Edit::CommentOut if old.starts_with(b"#") => continue,
                 Edit::Remove => Vec::new(),
+                // An ACL file can't have comments.
+                Edit::CommentOut if self.is_acl => Vec::new(),
                 Edit::CommentOut => [b"# ", &**old].concat(),
                 Edit::Replace(words) => self.line(at.0, &words),
             };

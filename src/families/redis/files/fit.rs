@@ -281,6 +281,15 @@ mod tests {
     }
 
     #[test]
+    fn a_deleted_user_leaves_no_comment_in_an_acl_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "user gone on\nuser app on\n").unwrap();
+        let mut acl = ConfigFiles::read_acl(file.path()).unwrap();
+        acl.set_user("gone", None);
+        assert_eq!(acl.contents().next().unwrap().1, b"user app on\n");
+    }
+
+    #[test]
     fn the_role_replaces_every_spelling_of_replicaof() {
         let (text, master) = ("SLAVEOF a 1\nport 1\nreplicaof b 2", "c:3".parse().unwrap());
         assert_eq!(edited(text, |files| files.set_role(Some(&master))), "SLAVEOF c 3\nport 1\n");
