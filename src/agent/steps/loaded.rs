@@ -12,6 +12,7 @@ use segue_store::{
     cause::StepError,
     upkeep::{KeyCount, Shortfall, Upkeep},
 };
+use segue_upgrade::rollback::repairs::{CopySource, DataCopy};
 use serde::{Deserialize, Serialize};
 
 use super::{StepContext, StepRun};
@@ -19,6 +20,9 @@ use crate::node::change::accepts_losses;
 
 /// The file in the state directory that exists from such a stop until the verdict on the next start.
 const FILE: &str = "upgrade-load.json";
+
+/// Clients may have deleted half of a server's keys, and this many more, between its last poll and its crash.
+const UNSEEN_DELETIONS_MAX: u64 = 100;
 
 #[derive(Default, Serialize, Deserialize)]
 struct Load {
@@ -46,6 +50,14 @@ impl Load {
             format!("{fact}; its earlier files stay in {} until you delete them", dirs.join(", then "))
         }
     }
+}
+
+/// Returns the keys that a failed server's `copy` must have at least, if that is a log with all of its writes.
+pub(super) fn least_keys(copy: &DataCopy) -> Option<KeyCount> {
+    let polled_keys = copy.keys.filter(|_| copy.source == CopySource::Log && copy.is_current)?;
+    let lasting_keys = polled_keys.saturating_sub(copy.expiring_keys.unwrap_or_default());
+    let keys = (lasting_keys / 2).saturating_sub(UNSEEN_DELETIONS_MAX);
+    Some(KeyCount { run: String::new(), keys, lasting_keys: keys })
 }
 
 impl StepContext<'_> {
@@ -148,5 +160,23 @@ impl StepContext<'_> {
         {
             run.output.push(format!("{WARNING}{}", finding.message()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_crashed_server_s_log_must_have_nearly_half_of_its_lasting_keys() {
+        let least = |source, keys, expiring_keys| {
+            let copy =
+                DataCopy { source, is_current: true, keys: Some(keys), expiring_keys, ..DataCopy::default() };
+            least_keys(&copy).map(|count| count.lasting_keys)
+        };
+        assert_eq!(least(CopySource::Log, 3000, Some(1000)), Some(900));
+        assert_eq!(least(CopySource::Log, 2 * UNSEEN_DELETIONS_MAX, None), Some(0));
+        assert_eq!(least(CopySource::Log, 2 * UNSEEN_DELETIONS_MAX + 2, None), Some(1));
+        assert_eq!(least(CopySource::Snapshot, 3000, None), None, "it may be of any age");
     }
 }
