@@ -52,9 +52,13 @@ impl Load {
     }
 }
 
-/// Returns the keys that a failed server's `copy` must have at least, if that is a log with all of its writes.
+/// Returns the keys that a failed server's `copy` must have at least, if that is known.
 pub(super) fn least_keys(copy: &DataCopy) -> Option<KeyCount> {
-    let polled_keys = copy.keys.filter(|_| copy.source == CopySource::Log && copy.is_current)?;
+    let polled_keys = match copy.source {
+        CopySource::Log if copy.is_current => copy.keys?,
+        CopySource::Snapshot => copy.keys?.saturating_sub(copy.unsaved_changes),
+        _ => return None,
+    };
     let lasting_keys = polled_keys.saturating_sub(copy.expiring_keys.unwrap_or_default());
     let keys = (lasting_keys / 2).saturating_sub(UNSEEN_DELETIONS_MAX);
     Some(KeyCount { run: String::new(), keys, lasting_keys: keys })
@@ -168,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crashed_server_s_log_must_have_nearly_half_of_its_lasting_keys() {
+    fn a_crashed_server_s_files_must_have_nearly_half_of_its_lasting_keys() {
         let least = |source, keys, expiring_keys| {
             let copy =
                 DataCopy { source, is_current: true, keys: Some(keys), expiring_keys, ..DataCopy::default() };
@@ -177,6 +181,13 @@ mod tests {
         assert_eq!(least(CopySource::Log, 3000, Some(1000)), Some(900));
         assert_eq!(least(CopySource::Log, 2 * UNSEEN_DELETIONS_MAX, None), Some(0));
         assert_eq!(least(CopySource::Log, 2 * UNSEEN_DELETIONS_MAX + 2, None), Some(1));
-        assert_eq!(least(CopySource::Snapshot, 3000, None), None, "it may be of any age");
+        assert_eq!(least(CopySource::Memory, 3000, None), None, "its stop has counted them");
+        let snapshot = DataCopy {
+            source: CopySource::Snapshot,
+            keys: Some(3000),
+            unsaved_changes: 1000,
+            ..DataCopy::default()
+        };
+        assert_eq!(least_keys(&snapshot).map(|count| count.lasting_keys), Some(900));
     }
 }

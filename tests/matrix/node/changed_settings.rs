@@ -76,3 +76,26 @@ fn changes_since_the_upgrade_outlast_a_crash() -> Result<()> {
     assert_eq!(server.ask::<Vec<String>>("KEYS large-*")?.len(), 20);
     Ok(())
 }
+
+#[test]
+fn a_config_edit_that_is_not_active_yet_does_not_hide_the_snapshot() -> Result<()> {
+    for line in ["appendonly yes\n", "dbfilename other.rdb\n"] {
+        let mut site = single("save 900 1\n")?;
+        site.init(&[], "")?;
+        site.upgrade("start --to redis-8.0")?;
+        let server = &site.nodes[0];
+        server.configure(line)?;
+        ["SET kept 1", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
+        server.crash()?;
+        site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+        assert_all_run(&site, RELEASES[0])?;
+        ensure!(server.ask::<Option<u8>>("GET kept")? == Some(1), "{line}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_snapshot_with_a_new_name_is_loaded() -> Result<()> {
+    let site = single("save 900 1\nenable-protected-configs yes\n")?;
+    assert_write_is_kept(site, &["CONFIG SET dbfilename new.rdb", "CONFIG REWRITE"], "SAVE")
+}

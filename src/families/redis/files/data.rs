@@ -172,6 +172,19 @@ impl DataFiles {
         files.filter(|file| !is_manifest(file) && !is_empty(file)).collect()
     }
 
+    /// Sets the append-only files aside, and puts a copy of the snapshot in their place.
+    pub(crate) fn rebuild_log(&self, dir: &Path) -> Result<()> {
+        let copy = dir.join(format!("temp-{}", self.append_file.display()));
+        fs::copy(dir.join(&self.snapshot), &copy)
+            .with_context(|| format!("cannot write {}", copy.display()))?;
+        // The snapshot stays complete, so that this can be repeated.
+        let file = fs::File::open(&copy)?;
+        file.set_modified(self.appended_at(dir))?;
+        file.sync_all()?;
+        self.set_aside(dir, &self.append_only(dir))?;
+        Ok(fs::rename(&copy, dir.join(&self.append_file))?)
+    }
+
     pub(super) fn set_aside(&self, dir: &Path, names: &[PathBuf]) -> Result<()> {
         let aside = dir.join(ASIDE);
         if !names.contains(&self.snapshot) {

@@ -100,25 +100,14 @@ impl Refit<'_> {
         } else if files.appends && !log.is_empty() && !files.has_complete_snapshot(dir) {
             return self.join_log(original.is_some()).context("its append-only files can't be converted");
         }
-        let snapshot = dir.join(&files.snapshot);
         ensure!(
-            if files.appends { files.has_complete_snapshot(dir) } else { snapshot.exists() },
+            if files.appends { files.has_complete_snapshot(dir) } else { dir.join(&files.snapshot).exists() },
             "the server has not saved a snapshot when it stopped, and {release} has nothing else to load"
         );
         for conversion in self.plan_snapshot()?.conversions {
             self.convert_snapshot(&conversion, original).context("its snapshot can't be converted")?;
         }
-        if !files.appends {
-            return Ok(());
-        }
-        let copy = dir.join(format!("temp-{}", files.append_file.display()));
-        fs::copy(&snapshot, &copy).with_context(|| format!("cannot write {}", copy.display()))?;
-        // The snapshot stays complete, so that this can be repeated.
-        let file = fs::File::open(&copy)?;
-        file.set_modified(files.appended_at(dir))?;
-        file.sync_all()?;
-        files.set_aside(dir, &log)?;
-        Ok(fs::rename(&copy, dir.join(&files.append_file))?)
+        if files.appends { files.rebuild_log(dir) } else { Ok(()) }
     }
 
     /// Like [`Self::for_only_copy`], if it is unknown whether the server uses its append-only files. They may be a leftover, so a

@@ -14,6 +14,16 @@ use super::{
     second_names::{Fallback, link_all},
 };
 
+/// What is known about a failed server's `appendonly`, apart from its files.
+pub(crate) struct LogEvidence {
+    /// Its value at the sidecar's last poll.
+    pub polled: Option<bool>,
+    /// Its value in the config file.
+    pub configured: Option<bool>,
+    /// When [`DataFiles::appends`] was recorded.
+    pub recorded_at: Option<SystemTime>,
+}
+
 impl DataFiles {
     /// Describes the files in `dir` that have the newest data.
     ///
@@ -37,26 +47,22 @@ impl DataFiles {
         Ok(StoredData::Snapshot { age: age(saved_at(&snapshot)?), position: header::position(&snapshot) })
     }
 
-    /// Returns whether the append-only files have the newest data, although `appendonly` may have changed since this was recorded.
-    /// `polled` is its last known value in the server, and `configured` that in the config file.
-    pub(crate) fn is_log_in_use(&self, dir: &Path, polled: Option<bool>, configured: Option<bool>) -> bool {
-        match (polled, configured) {
-            (Some(true), _) => true,
-            (Some(false), _) | (None, Some(false)) => self.appends && self.has_later_log(dir),
-            (None, Some(true)) => self.appends || self.has_later_log(dir),
-            (None, None) => self.appends,
-        }
+    /// Returns whether the append-only files have the newest data, although `appendonly` may have changed since it was recorded.
+    pub(crate) fn is_log_in_use(&self, dir: &Path, evidence: &LogEvidence) -> bool {
+        let appended_at = self.appended_at(dir);
+        // A conversion preserves the time in the snapshot's header.
+        let is_outdated = saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > appended_at);
+        let was_used = self.appends || evidence.recorded_at.is_some_and(|at| appended_at > at);
+        let is_on = match evidence.polled {
+            Some(is_on) => is_on,
+            None => self.appends && evidence.configured != Some(false),
+        };
+        !self.log_parts(dir).is_empty() && (is_on || was_used && !is_outdated)
     }
 
-    /// Returns whether there are append-only files with writes from after the snapshot's beginning, which a conversion preserves.
-    pub(crate) fn has_later_log(&self, dir: &Path) -> bool {
-        let is_outdated = saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > self.appended_at(dir));
-        !is_outdated && !self.log_parts(dir).is_empty()
-    }
-
-    /// Sets the append-only files aside, so that the snapshot takes their place.
-    pub(crate) fn retire_log(&self, dir: &Path) -> Result<()> {
-        self.set_aside(dir, &self.append_only(dir))
+    /// Returns whether `name` is a snapshot that was begun after the recorded one.
+    pub(crate) fn has_later_snapshot(&self, dir: &Path, name: &Path) -> bool {
+        saved_at(&dir.join(name)).ok() > saved_at(&dir.join(&self.snapshot)).ok()
     }
 
     /// Gives all data files, including those that were set aside, second names in a new directory, and returns that.
@@ -99,25 +105,27 @@ mod tests {
     fn a_log_is_in_use_according_to_the_latest_evidence() {
         const YES: Option<bool> = Some(true);
         const NO: Option<bool> = Some(false);
-        for (recorded, polled, configured, is_later, is_in_use, case) in [
-            (false, YES, None, false, true, "turned on, and saved since"),
-            (false, None, YES, true, true, "turned on, and the host has rebooted"),
-            (false, NO, YES, true, false, "a leftover"),
-            (false, None, None, true, false, "nothing has changed"),
-            (true, NO, YES, false, false, "turned off, and saved since"),
-            (true, None, NO, false, false, "likewise, and the host has rebooted"),
-            (true, NO, NO, true, true, "turned off, and not saved"),
-            (true, None, None, false, true, "nothing has changed"),
+        let at_minute = |minute: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(60 * minute);
+        // The record is from minute 5.
+        for (appends, polled, configured, [saved, appended], is_in_use, case) in [
+            (false, YES, None, [9, 8], true, "turned on, and saved since"),
+            (false, None, None, [1, 8], true, "turned on, and the sidecar has restarted"),
+            (false, NO, NO, [1, 8], true, "turned on and off again"),
+            (false, None, YES, [1, 2], false, "a leftover"),
+            (true, NO, YES, [9, 8], false, "turned off, and saved since"),
+            (true, None, NO, [9, 8], false, "likewise, and the sidecar has restarted"),
+            (true, NO, NO, [1, 2], true, "turned off, and not saved"),
+            (true, None, None, [9, 8], true, "nothing has changed"),
         ] {
             let dir = tempfile::tempdir().unwrap();
-            let log = dir.path().join("appendonly.aof");
-            fs::write(dir.path().join("dump.rdb"), "REDIS0009").unwrap();
-            fs::write(&log, "*1\r\n").unwrap();
-            let minute = Duration::from_secs(60);
-            let appended_at = if is_later { SystemTime::now() + minute } else { SystemTime::now() - minute };
-            fs::File::open(log).unwrap().set_modified(appended_at).unwrap();
-            let files = DataFiles { appends: recorded, ..DataFiles::of(&Settings::new()) };
-            assert_eq!(files.is_log_in_use(dir.path(), polled, configured), is_in_use, "{case}");
+            for (name, minute) in [("dump.rdb", saved), ("appendonly.aof", appended)] {
+                let file = dir.path().join(name);
+                fs::write(&file, "REDIS0009").unwrap();
+                fs::File::open(file).unwrap().set_modified(at_minute(minute)).unwrap();
+            }
+            let files = DataFiles { appends, ..DataFiles::of(&Settings::new()) };
+            let evidence = LogEvidence { polled, configured, recorded_at: Some(at_minute(5)) };
+            assert_eq!(files.is_log_in_use(dir.path(), &evidence), is_in_use, "{case}");
         }
     }
 

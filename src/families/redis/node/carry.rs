@@ -9,7 +9,6 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_hosts::helper::Reporter;
 use segue_redis::releases::{StoreVersion, settings::lacks_option};
 use segue_store::{
-    failure::MemoryLimit,
     finding::{Occasion, decide},
     upkeep::Settings,
 };
@@ -23,7 +22,6 @@ use super::{
     server::{Running, ServerFiles},
 };
 use crate::{
-    assess,
     files::{LineEdit, Word, path_of},
     fit::{self, ConfigVerdict, Rejections, SettledConfig, TrialSetup},
     server::{
@@ -93,25 +91,10 @@ impl Changes {
         self.users.retain(|name, line| upgrade.is_none_or(|applied| applied.users.get(name) != Some(line)));
     }
 
-    /// Adds the memory limit that the server had last, unless it would get that from `files` and these changes.
-    pub fn keep_limit(&mut self, limit: &MemoryLimit, files: &ServerFiles, edits: &[LineEdit]) {
-        let MemoryLimit { bytes, policy } = limit;
-        let last = Settings::from([
-            ("maxmemory".to_owned(), bytes.to_string().into()),
-            ("maxmemory-policy".to_owned(), policy.clone().into()),
-        ]);
-        let mut next = configured(&last, &reverted(files, edits));
-        next.retain(|_, value| !value.is_empty());
-        next.extend(self.settings.clone());
-        if assess::limits(&next, None) != assess::limits(&last, None) {
-            self.replaced.retain(|name, _| !last.contains_key(name));
-            self.settings.extend(last);
-        }
-    }
-
-    pub fn turn_on_log(&mut self) {
-        self.replaced.remove("appendonly");
-        self.settings.insert("appendonly".to_owned(), "yes".into());
+    /// Adds a setting that overrides whatever the files have.
+    pub fn set(&mut self, name: String, value: Word) {
+        self.replaced.remove(&name);
+        self.settings.insert(name, value);
     }
 
     pub fn module_files(&self) -> Option<Vec<PathBuf>> {

@@ -11,6 +11,7 @@
 //! | `room` | checks the disk space and memory that saving needs |
 //! | `stop`, `restart` | stop the server; snapshot and start it |
 //! | `failed` | examines, kills and deposes a server that has failed |
+//! | `unexamined` | catches up with the changes to such a server since its record |
 //! | `loading` | keeps the only copy's files until they are loaded |
 //! | `neighbours`, `placement` | find the host's other servers, and decide whether to install a build or run it from a copy |
 //! | `install` | switches the server and its Sentinels to a build |
@@ -41,6 +42,7 @@ mod sentinels;
 mod server;
 mod stop;
 mod supervised;
+mod unexamined;
 
 use std::{
     fs::{self, File},
@@ -73,7 +75,7 @@ use crate::{
 pub use builds::{Build, PRODUCTS, renamed};
 use carry::Changes;
 use install::Installer;
-use record::{Record, Side};
+use record::{Examined, Record, Side};
 pub(crate) use sentinels::watched;
 pub(crate) use server::is_sentinel;
 use server::{Running, Server};
@@ -356,6 +358,7 @@ impl Node<'_> {
             record.servers.splice(1.., self.sentinels(&running, !record.neighbours.is_empty()).await);
         }
         (record.data, record.config_command) = (running.data(), running.config_command());
+        record.examined = Some(Examined::of(&running));
         record.servers[0].update(running.server.clone());
         self.save(&record)
     }
@@ -489,7 +492,7 @@ impl Node<'_> {
         self.installer().complete_move(&mut record)?;
         self.keep_files(&mut record)?;
         if self.request.is_rollback && !record.is_prepared {
-            self.update_unexamined(&mut record)?;
+            self.catch_up_with_changes(&mut record)?;
         }
         // The data come first, because a refusal has to leave everything as it is.
         if let Err(why) = self.fit_data(&mut record) {

@@ -1,7 +1,7 @@
 //! The state that an upgrade's tasks persist about the node. It records file locations and what a rollback needs, but not which
 //! build is currently running.
 
-use std::path::Path;
+use std::{path::Path, time::SystemTime};
 
 use anyhow::{Context, Result};
 use segue_base::atomic_file;
@@ -21,7 +21,7 @@ use super::{
     loading::Kept,
     server::{Running, Server},
 };
-use crate::files::{DataFiles, LineEdit};
+use crate::files::{DataFiles, LineEdit, Word};
 
 #[derive(Serialize, Deserialize)]
 pub struct Record {
@@ -36,6 +36,9 @@ pub struct Record {
     /// The server's settings before the upgrade.
     pub before: Settings,
     pub data: DataFiles,
+    /// When `data` was read from the server. Segue 0.6 didn't record that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub examined: Option<Examined>,
     pub is_of_cluster: bool,
     /// The name of the server's `CONFIG` command, or `None` if it is unavailable.
     pub config_command: Option<Vec<u8>>,
@@ -90,12 +93,26 @@ pub struct Side {
     pub changes: Changes,
 }
 
+#[derive(Serialize, Deserialize)]
+pub struct Examined {
+    pub at: SystemTime,
+    /// The value in the config files at that time. The command line may override it.
+    pub dbfilename: Option<Word>,
+}
+
+impl Examined {
+    pub fn of(running: &Running) -> Self {
+        Self { at: SystemTime::now(), dbfilename: running.files.config.value("dbfilename") }
+    }
+}
+
 impl Record {
     pub fn new(transaction: u64, [old, new]: [Side; 2], running: &Running, sentinels: Vec<Server>) -> Self {
         Self {
             transaction,
             before: running.effective.settings.clone(),
             data: running.data(),
+            examined: Some(Examined::of(running)),
             is_of_cluster: running.info.is_of_cluster(),
             config_command: running.config_command(),
             ..Self::of(old, new, [vec![running.server.clone()], sentinels].concat())
@@ -116,6 +133,7 @@ impl Record {
             moving: None,
             before: Settings::new(),
             data: DataFiles::of(&Settings::new()),
+            examined: None,
             is_of_cluster: false,
             config_command: None,
             edits: Vec::new(),
