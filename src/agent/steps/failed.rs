@@ -24,7 +24,7 @@ use segue_upgrade::{
     transaction::Transaction,
 };
 
-use super::{StepContext, StepRun, loaded::least_keys, old_store::OldStore};
+use super::{StepContext, StepRun, old_store::OldStore};
 use crate::{
     failures::{self, HUNG_AFTER, files},
     node::change::is_rolling_back,
@@ -131,7 +131,7 @@ impl StepContext<'_> {
             Ok(StoredData::Log { .. }) | Err(_) => false,
         };
         if !has_lost_data {
-            self.record_count(least_keys(&chosen.copy));
+            self.record_least_keys(&chosen.copy);
             return Ok(());
         }
         Err(self.withdraw_choice(revival, "the server's files no longer have the chosen copy").await)

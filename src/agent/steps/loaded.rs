@@ -29,6 +29,9 @@ struct Load {
     transaction: u64,
     /// The keys at the stop, until they have been compared.
     count: Option<KeyCount>,
+    /// Whether that count is derived from the last poll of a server that has failed.
+    #[serde(default)]
+    is_from_poll: bool,
     /// The directories with the files from each stop, oldest first.
     kept: Vec<PathBuf>,
     shortfall: Option<Shortfall>,
@@ -36,7 +39,12 @@ struct Load {
 
 impl Load {
     fn describe(&self, Shortfall { missing_keys, is_certain }: Shortfall) -> String {
-        let fact = if is_certain {
+        let fact = if self.is_from_poll {
+            format!(
+                "the server has at least {missing_keys} fewer keys than before its failure, and has not loaded all of its data unless \
+                 clients deleted them at the last moment"
+            )
+        } else if is_certain {
             format!("the server has not loaded all of its data, and lacks at least {missing_keys} keys")
         } else {
             format!(
@@ -53,7 +61,7 @@ impl Load {
 }
 
 /// Returns the keys that a failed server's `copy` must have at least, if that is known.
-pub(super) fn least_keys(copy: &DataCopy) -> Option<KeyCount> {
+fn least_keys(copy: &DataCopy) -> Option<KeyCount> {
     let polled_keys = match copy.source {
         CopySource::Log if copy.is_current => copy.keys?,
         CopySource::Snapshot => copy.keys?.saturating_sub(copy.unsaved_changes),
@@ -84,7 +92,14 @@ impl StepContext<'_> {
 
     pub(super) fn record_count(&self, count: Option<KeyCount>) {
         if count.is_some() {
-            self.change_load(|load| load.count = count);
+            self.change_load(|load| (load.count, load.is_from_poll) = (count, false));
+        }
+    }
+
+    /// Records the keys that the `copy` of a failed server must have.
+    pub(super) fn record_least_keys(&self, copy: &DataCopy) {
+        if let Some(count) = least_keys(copy) {
+            self.change_load(|load| (load.count, load.is_from_poll) = (Some(count), true));
         }
     }
 

@@ -99,3 +99,26 @@ fn a_snapshot_with_a_new_name_is_loaded() -> Result<()> {
     let site = single("save 900 1\nenable-protected-configs yes\n")?;
     assert_write_is_kept(site, &["CONFIG SET dbfilename new.rdb", "CONFIG REWRITE"], "SAVE")
 }
+
+#[test]
+fn a_limit_that_may_evict_keeps_the_server_down_until_its_config_is_corrected() -> Result<()> {
+    let mut site = single("appendonly yes\nmaxmemory 3mb\nmaxmemory-policy allkeys-lru\n")?;
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    site.nodes[0].ask::<()>("CONFIG SET maxmemory 1000000000")?;
+    let value = "x".repeat(500_000);
+    (0..20).try_for_each(|number| site.nodes[0].ask::<()>(&format!("SET large-{number} {value}")))?;
+    site.nodes[0].crash()?;
+    site.sidecars.clear();
+    site.start_sidecar(0)?;
+    wait_for(SYNC_TIME_MAX, || Ok(site.status().ok()))?.context("the sidecar doesn't start")?;
+
+    let server = &site.nodes[0];
+    assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 3m"), &["--waive rollback-memory"])?;
+    ensure!(server.connect().is_err(), "the server has been started");
+    server.configure("maxmemory 1gb\n")?;
+    site.segue(0, "upgrade resume --wait --timeout 3m")?;
+    assert_all_run(&site, RELEASES[0])?;
+    assert_eq!(server.ask::<Vec<String>>("KEYS large-*")?.len(), 20);
+    Ok(())
+}

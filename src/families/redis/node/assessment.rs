@@ -26,6 +26,11 @@ use crate::{
     files::{ModuleFiles, modules},
 };
 
+/// The refusal of a start with a `maxmemory` under which the server may evict keys.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct MayEvict(String);
+
 impl Node<'_> {
     /// Checks that the next build is available and starts. The returned record is not saved.
     pub(super) async fn try_target(&self, running: &Running) -> Result<Record> {
@@ -130,7 +135,12 @@ impl Node<'_> {
         } else {
             "run segue upgrade rollback --waive rollback-memory"
         };
-        bail!("{}; to accept that, {consent}; the server's files are unchanged", concern.message())
+        let message =
+            format!("{}; to accept that, {consent}; the server's files are unchanged", concern.message());
+        if estimator.usage.evicts && estimator.usage.limit_bytes.is_some() {
+            bail!(MayEvict(message));
+        }
+        bail!(message)
     }
 
     /// Has the server save a snapshot, and opens it.

@@ -91,10 +91,10 @@ impl Changes {
         self.users.retain(|name, line| upgrade.is_none_or(|applied| applied.users.get(name) != Some(line)));
     }
 
-    /// Adds a setting that overrides whatever the files have.
-    pub fn set(&mut self, name: String, value: Word) {
-        self.replaced.remove(&name);
-        self.settings.insert(name, value);
+    /// Adds settings that override what `files` have now, once the `edits` are undone.
+    pub fn add(&mut self, settings: Settings, files: &ServerFiles, edits: &[LineEdit]) {
+        self.replaced.extend(configured(&settings, &reverted(files, edits)));
+        self.settings.extend(settings);
     }
 
     pub fn module_files(&self) -> Option<Vec<PathBuf>> {

@@ -72,6 +72,7 @@ use crate::{
         judge::{Judge, Modules},
     },
 };
+use assessment::MayEvict;
 pub use builds::{Build, PRODUCTS, renamed};
 use carry::Changes;
 use install::Installer;
@@ -577,6 +578,10 @@ impl Node<'_> {
     /// because the agent then restores the old release.
     async fn serve_again(&self, record: Record, why: anyhow::Error) -> Result<()> {
         if !self.has_only_copy(&record) || self.request.master.is_some() || !self.request.is_rollback {
+            return Err(why);
+        }
+        // The new release may have had a higher limit than its config, and would then evict too.
+        if why.is::<MayEvict>() && self.request.memory_limit.is_none() {
             return Err(why);
         }
         let writer = record.writer()?;

@@ -12,10 +12,7 @@ use super::{
     record::Record,
     server::{Server, ServerFiles},
 };
-use crate::{
-    assess,
-    files::{DataFiles, LogEvidence, path_of},
-};
+use crate::files::{DataFiles, LogEvidence, bytes_of, path_of};
 
 impl Node<'_> {
     /// Returns the files with the newest data. `appends` is set if those are the append-only files.
@@ -56,13 +53,11 @@ impl Node<'_> {
 
         let newest = self.newest_files(record)?;
         let limit = self.request.memory_limit.as_ref();
-        for (name, value) in lacking_settings(&rolled_back, &newest, limit) {
-            record.old.changes.set(name, value);
-        }
         for (name, value) in lacking_settings(&present, &newest, limit) {
             present.config.set_value(&name, &value);
         }
         server.write(&present)?;
+        record.old.changes.add(lacking_settings(&rolled_back, &newest, limit), &present, &record.edits);
 
         let is_configured = [&present, &rolled_back].iter().any(|files| files.config.is_on("appendonly"));
         let appends = newest.appends || is_configured || record.data.appends;
@@ -90,13 +85,33 @@ fn lacking_settings(files: &ServerFiles, data: &DataFiles, limit: Option<&Memory
         lacking.insert("dbfilename".to_owned(), data.snapshot.as_os_str().as_bytes().into());
     }
     let Some(MemoryLimit { bytes, policy }) = limit else { return lacking };
-    let last = Settings::from([
-        ("maxmemory".to_owned(), bytes.to_string().into()),
-        ("maxmemory-policy".to_owned(), policy.clone().into()),
-    ]);
-    let configured = last.keys().filter_map(|name| Some((name.clone(), config.value(name)?))).collect();
-    if assess::limits(&configured, None) != assess::limits(&last, None) {
-        lacking.extend(last);
+    let configured_bytes = config.value("maxmemory").and_then(|value| bytes_of(&value));
+    if !has_room(configured_bytes, *bytes) {
+        lacking.insert("maxmemory".to_owned(), bytes.to_string().into());
+    }
+    let configured_policy = config.value("maxmemory-policy").unwrap_or_else(|| "noeviction".into());
+    if !configured_policy.eq_ignore_ascii_case(policy.as_bytes()) {
+        lacking.insert("maxmemory-policy".to_owned(), policy.clone().into());
     }
     lacking
+}
+
+/// Returns whether the configured `maxmemory` may replace the last one. The operator may have raised it so that the rollback can go on.
+const fn has_room(configured_bytes: Option<u64>, last_bytes: u64) -> bool {
+    match configured_bytes {
+        None => last_bytes == 0,
+        Some(0) => true,
+        Some(bytes) => last_bytes > 0 && bytes >= last_bytes,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_limit_that_is_configured_and_no_lower_replaces_the_last_one() {
+        assert!(has_room(Some(9), 9) && has_room(Some(0), 9) && has_room(None, 0));
+        assert!(!has_room(Some(8), 9) && !has_room(Some(9), 0) && !has_room(None, 9));
+    }
 }
