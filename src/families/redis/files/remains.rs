@@ -52,12 +52,16 @@ impl DataFiles {
         let appended_at = self.appended_at(dir);
         // A conversion preserves the time in the snapshot's header.
         let is_outdated = saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > appended_at);
-        let was_used = self.appends || evidence.recorded_at.is_some_and(|at| appended_at > at);
+        // A leftover can have any time, so that counts only if the sidecar doesn't know better.
+        let is_written_since =
+            evidence.polled.is_none() && evidence.recorded_at.is_some_and(|at| appended_at > at);
+        let has_later_writes =
+            (self.appends || is_written_since) && !is_outdated && !self.log_parts(dir).is_empty();
         let is_on = match evidence.polled {
             Some(is_on) => is_on,
             None => self.appends && evidence.configured != Some(false),
         };
-        !self.log_parts(dir).is_empty() && (is_on || was_used && !is_outdated)
+        is_on && self.has_log(dir) || has_later_writes
     }
 
     /// Returns whether `name` is a snapshot that was begun after the recorded one.
@@ -110,7 +114,7 @@ mod tests {
         for (appends, polled, configured, [saved, appended], is_in_use, case) in [
             (false, YES, None, [9, 8], true, "turned on, and saved since"),
             (false, None, None, [1, 8], true, "turned on, and the sidecar has restarted"),
-            (false, NO, NO, [1, 8], true, "turned on and off again"),
+            (false, NO, NO, [1, 8], false, "a leftover that was copied"),
             (false, None, YES, [1, 2], false, "a leftover"),
             (true, NO, YES, [9, 8], false, "turned off, and saved since"),
             (true, None, NO, [9, 8], false, "likewise, and the sidecar has restarted"),

@@ -63,11 +63,9 @@ impl Node<'_> {
         let appends = newest.appends || is_configured || record.data.appends;
         // A server that is to load an append-only file ignores its snapshot, even if there is no such file.
         if appends && !newest.appends && self.has_only_copy(record) {
-            let has_snapshot = || server.dir.join(&newest.snapshot).exists();
-            server
-                .service
-                .account
-                .run(|| if has_snapshot() { newest.rebuild_log(&server.dir) } else { Ok(()) })?;
+            let Server { dir, service, .. } = &server;
+            let has_snapshot = || dir.join(&newest.snapshot).exists();
+            service.account.run(|| if has_snapshot() { newest.rebuild_log(dir) } else { Ok(()) })?;
         }
         record.data = DataFiles { appends, ..newest };
         self.save(record)
