@@ -163,6 +163,10 @@ impl RoleLoop<'_> {
         let parks = session.is_some() && self.keeps_own_writes(&view, master);
         self.announce_demotion(&view, parks).await?;
         require(self.node.is_within_lease(view.at))?;
+        // A start step may see the demotion before its reply arrives here.
+        if view.serving().any(|node| *node == self.node.name) {
+            self.roles.was_second_master.store(true, Relaxed);
+        }
         let demoted = match &mut session {
             Some(session) if parks => {
                 let demoted = session.follow(&parking_address()).await?;
