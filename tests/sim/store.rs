@@ -347,6 +347,7 @@ impl Store for Handle {
             Origin {
                 has_configured_role: server.has_configured_role() && world.setup.shape.shards == 1,
                 is_master_since_start: server.has_configured_role() && server.is_master(),
+                may_be_promoted: !server.has_configured_role() && server.is_master(),
                 has_data_from_log: server.lacks_offset && server.data.offset > 0,
             }
         };

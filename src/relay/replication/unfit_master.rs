@@ -177,7 +177,11 @@ async fn judge(context: &RelayContext, link: &Link) -> Option<(&'static str, Str
 
     let first_keys =
         empty.lock().get(&master).filter(|empty| offered.descends_from(empty)).map(|empty| empty.keys);
-    let was_empty = first_keys.is_some() || withheld.listed_for(&replica, &master).is_some();
+    let is_withheld = withheld.listed_for(&replica, &master).is_some();
+    // It may have synced and been promoted before its sidecar could report that.
+    let is_cured =
+        is_withheld && offered.earlier_history.is_some() && directory.origin(&master).await.may_be_promoted;
+    let was_empty = first_keys.is_some() || is_withheld && !is_cured;
     // A snapshot gives a restarted master an earlier history, as a promotion does, so only its origin tells them apart.
     let may_be_outdated = own.is_ahead_of(&offered) && own.dwarfs_restarted(&offered);
     let is_outdated = may_be_outdated && directory.origin(&master).await.is_master_since_start;

@@ -181,7 +181,7 @@ fn restart_at_once(sentinels: &Sentinels<'_>, loses_data: bool) -> Result<()> {
         Ok((followed == 2 && is_named).then_some(()))
     };
     let led = wait_for(MASTER_TIME_MAX, || Ok(is_led().unwrap_or_default()))?;
-    led.with_context(|| format!("no server becomes master\n{}", sentinels.logs()))
+    led.with_context(|| format!("no master has both replicas\n{}\n{}", lab.logs(), sentinels.logs()))
 }
 
 /// A server that saved its data before restarting becomes master again, while one that crashed is replaced.

@@ -22,9 +22,11 @@ fn of(info: &Info) -> Origin {
     let has_first_cluster_role = info.is_of_cluster()
         && info.get("total_net_repl_input_bytes") == Some("0")
         && info.get("cmdstat_cluster|failover").is_none();
+    let has_first_role = has_configured_role || has_first_cluster_role;
     Origin {
         has_configured_role,
-        is_master_since_start: info.is_master() && (has_configured_role || has_first_cluster_role),
+        is_master_since_start: info.is_master() && has_first_role,
+        may_be_promoted: info.is_master() && !has_first_role,
         has_data_from_log: info.is_set("aof_enabled") && has_no_offset && info.keys() > 0,
     }
 }
