@@ -19,7 +19,7 @@ use segue_store::{
     control::Store,
     driver::{ClusterNode, StoreStatus},
     switchover::parking_address,
-    upkeep::{Activity, Upkeep},
+    upkeep::{Activity, Settings, Upkeep},
 };
 use segue_upgrade::{roles::TIMERS, transaction::Transaction};
 use tokio::sync::Notify;
@@ -46,6 +46,8 @@ pub(crate) struct Node {
     /// The latest progress that the host's helper has reported.
     pub host_activity: Mutex<Option<Activity>>,
     pub translation_obstacles: Mutex<TranslationObstacles>,
+    /// The server's latest settings in the running upgrade, other than during its own steps.
+    pub polled_settings: Mutex<Option<Settings>>,
     /// The syncs that the relay has just refused, until they are acted on.
     pub refused_syncs: Mutex<Vec<RefusedSync>>,
     additions: Arc<ArcSwap<Additions>>,
@@ -72,6 +74,7 @@ impl Node {
             poll_now: Notify::new(),
             host_activity: Mutex::default(),
             translation_obstacles: Mutex::default(),
+            polled_settings: Mutex::default(),
             refused_syncs: Mutex::default(),
             additions: environment.additions.clone(),
             log_throttle: LogThrottle::default(),

@@ -11,7 +11,7 @@ use segue_base::atomic_file;
 use segue_store::{
     cause::{Cause, StepError},
     driver::StoreStatus,
-    upkeep::{Restored, Settings},
+    upkeep::{Restored, Settings, Upkeep},
 };
 use segue_upgrade::{
     steps::{ActionId, Generation},
@@ -26,6 +26,8 @@ use crate::node::change::is_rolling_back;
 pub const FILE: &str = "upgrade-before.json";
 /// The settings without which a replica may be unable to sync.
 const LINK_LOGIN: [&str; 2] = ["masterauth", "masteruser"];
+/// The settings that `segue host` writes to a failed server's config, to match its files or the operator's remedy.
+const SETTLED_BY_HOST: [&str; 3] = ["appendonly", "maxmemory", "maxmemory-policy"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OldStore {
@@ -152,11 +154,7 @@ impl StepContext<'_> {
         };
         let is_rollback = self.node.target_generation(&self.transaction) == Generation::Old;
         if is_rollback && old.may_be_outdated {
-            // The server has failed before its settings could be read again. Those from its config may be the newer ones.
-            let present = upkeep.settings().await?;
-            old.settings.retain(|name, _| {
-                LINK_LOGIN.contains(&&**name) && present.get(name).is_some_and(Vec::is_empty)
-            });
+            old.settings = self.settings_of_failed_server(upkeep, old.settings).await?;
         }
         let Restored { restored, lost } =
             upkeep.restore(&old.settings, &self.upgrade.ignore_settings).await?;
@@ -170,6 +168,27 @@ impl StepContext<'_> {
             ));
         }
         Ok(lost)
+    }
+
+    /// Returns the settings to restore to a server that has failed before its stop could read them.
+    async fn settings_of_failed_server(
+        &self,
+        upkeep: &dyn Upkeep,
+        mut recorded: Settings,
+    ) -> Result<Settings, StepError> {
+        let polled = self.node.polled_settings.lock().clone();
+        if let Some(polled) = polled {
+            recorded.extend(polled);
+            let is_built_in = self.upgrade.hooks.set_aside.is_built_in();
+            recorded.retain(|name, _| !(is_built_in && SETTLED_BY_HOST.contains(&&**name)));
+        } else {
+            // This sidecar has restarted since, so the server's config may be newer than the record.
+            let present = upkeep.settings().await?;
+            recorded.retain(|name, _| {
+                LINK_LOGIN.contains(&&**name) && present.get(name).is_some_and(Vec::is_empty)
+            });
+        }
+        Ok(recorded)
     }
 
     /// Records that the server goes on running, so that the operator may change its settings.

@@ -1,11 +1,11 @@
-//! Enlarges the server's replication backlog while other nodes restart, and cleans up after the upgrade.
+//! Enlarges the server's replication backlog while other nodes restart, remembers its settings, and cleans up after the upgrade.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use segue_config::Config;
 use segue_core::PeerName;
 use segue_hosts::helper::{Event, Request, Task};
-use segue_store::{cause::DriverError, upkeep::Upkeep};
+use segue_store::{cause::DriverError, failure::MemoryLimit, upkeep::Upkeep};
 use segue_upgrade::transaction::{Phase, Transaction};
 
 use super::old_store::OldStore;
@@ -18,6 +18,12 @@ use crate::{
     node::Node,
     roles::RETRY_PERIOD,
 };
+
+/// Interval between two readings of the settings that a rollback restores if the server has failed.
+const SETTINGS_PERIOD: Duration = Duration::from_secs(5);
+
+/// The memory limit, and whether the log is off. Restoring outdated values of these could lose data, so a change is read at once.
+type VitalSettings = (Option<MemoryLimit>, bool);
 
 /// Estimates the recent peak growth rate of the replication stream.
 #[derive(Default)]
@@ -59,6 +65,8 @@ struct Keeper<'a> {
     rate: WriteRate,
     /// The time of the last failed attempt to write the server's role to its config files.
     failed_at: Option<Instant>,
+    /// When the settings were last read, and what the polls showed of them then.
+    settings_read: Option<(Instant, Option<VitalSettings>)>,
     /// The ID of the last upgrade whose cleanup is complete.
     completed: Option<u64>,
 }
@@ -66,8 +74,15 @@ struct Keeper<'a> {
 pub(crate) async fn run(node: &Node, mesh: &Mesh) {
     let Some(upkeep) = node.upkeep() else { return };
     let mut states = mesh.states();
-    let mut keeper =
-        Keeper { node, mesh, upkeep, rate: WriteRate::default(), failed_at: None, completed: None };
+    let mut keeper = Keeper {
+        node,
+        mesh,
+        upkeep,
+        rate: WriteRate::default(),
+        failed_at: None,
+        settings_read: None,
+        completed: None,
+    };
     while mesh.next_round(&mut states).await {
         keeper.poll().await;
     }
@@ -95,6 +110,7 @@ impl Keeper<'_> {
             return;
         }
 
+        self.remember_settings(transaction).await;
         if let Err(error) = self.size_backlog(transaction, store.is_master).await
             && let Some(unsaid) = self.node.log_allowed("backlog")
         {
@@ -105,6 +121,20 @@ impl Keeper<'_> {
             self.completed = Some(transaction.id);
         } else if transaction.phase.is_over() && is_role_stable(transaction, &self.node.name, store) {
             self.complete(transaction).await;
+        }
+    }
+
+    async fn remember_settings(&mut self, transaction: &Transaction) {
+        let Node { clock, polled_settings, .. } = self.node;
+        let vital = self.upkeep.last_known().map(|known| (known.memory_limit, known.is_log_off));
+        let is_outdated = |(at, then): &(Instant, _)| *then != vital || clock.since(*at) >= SETTINGS_PERIOD;
+        if transaction.phase.is_over() {
+            *polled_settings.lock() = None;
+        } else if self.settings_read.as_ref().is_none_or(is_outdated) {
+            self.settings_read = Some((clock.now(), vital));
+            if let Ok(settings) = self.upkeep.settings().await {
+                *polled_settings.lock() = Some(settings);
+            }
         }
     }
 
