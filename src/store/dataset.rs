@@ -11,6 +11,7 @@ pub struct Dataset {
     pub keys_with_expiring_fields: u64,
     /// How many keys the server has found expired since its start, including those in its files. `None` if it doesn't report that.
     pub expired_keys: Option<u64>,
+    pub is_replica: bool,
     /// The replication ID.
     pub history: String,
     /// The previous replication ID, if this history continues another one after a promotion or a restart from a snapshot.
@@ -74,12 +75,13 @@ impl Dataset {
     }
 
     /// Returns whether this is the same dataset as in the earlier observation `before`, ignoring client writes. Returns false if
-    /// the server has since restarted, or was promoted after syncing from another server.
+    /// the server has since restarted, or has synced from another server.
     #[must_use]
     pub fn descends_from(&self, before: &Self) -> bool {
         let is_own =
             |history: &String| *history == before.history || before.earlier_history.as_ref() == Some(history);
-        self.run == before.run && self.earlier_history.as_ref().is_none_or(is_own)
+        let has_synced = self.is_replica && self.history != before.history;
+        self.run == before.run && !has_synced && self.earlier_history.as_ref().is_none_or(is_own)
     }
 }
 
@@ -100,6 +102,8 @@ mod tests {
             (seen("1", "b", None), true, "written to"),
             (seen("1", "c", None), true, "changed its ID for its first replica"),
             (seen("1", "c", Some("b")), true, "promoted without a sync"),
+            (Dataset { is_replica: true, ..seen("1", "b", None) }, true, "a replica that has yet to sync"),
+            (Dataset { is_replica: true, ..seen("1", "a", None) }, false, "synced"),
             (seen("1", "c", Some("a")), false, "synced, then promoted"),
             (seen("2", "b", None), false, "restarted"),
         ] {

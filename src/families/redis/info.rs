@@ -174,6 +174,7 @@ impl Info {
             expiring_keys: self.expiring_keys(),
             keys_with_expiring_fields: self.keys_with_expiring_fields(),
             expired_keys: self.expired_keys(),
+            is_replica: !self.is_master(),
             history: self.replication_id()?.to_owned(),
             earlier_history: self.second_replication_id().map(str::to_owned),
             offset: self.offset().unwrap_or_default(),

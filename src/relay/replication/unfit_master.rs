@@ -193,6 +193,8 @@ async fn judge(context: &RelayContext, link: &Link) -> Option<(&'static str, Str
         return (own.is_ahead_of(&offered) && is_keeping_due(offered.uptime, protected_for))
             .then_some((UNKEPT, detail));
     }
+    // One that is only still listed may have synced meanwhile.
+    let is_to_remember = !offered.is_replica || own.is_wiped_by(&offered);
     // Its clients keep adding keys.
     let offered = Dataset { keys: first_keys.unwrap_or(offered.keys), ..offered };
     let growth = if was_empty && first_keys.is_none() { " by now," } else { "" };
@@ -202,7 +204,7 @@ async fn judge(context: &RelayContext, link: &Link) -> Option<(&'static str, Str
          segue translate {release} --loss refuse --all --for 1m",
         offered.keys, own.keys
     );
-    if directory.store_of(&master).is_some() {
+    if is_to_remember && directory.store_of(&master).is_some() {
         empty.lock().insert(master, offered);
     }
     Some((EMPTY, detail))
