@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     info::{Info, ReplicaLine},
+    server::permissions,
     switchover::promotion::{Observed, Promotion},
 };
 
@@ -113,7 +114,9 @@ impl Pair<'_> {
         let own = self.own.info().await.map_err(not_yet(self.own_options))?;
         let replica = self.replica.info().await.map_err(not_yet(self.replica_options))?;
         let counts_differently = own.replication_id() != replica.replication_id();
-        let can_hold_writes = own.can_pause_writes_only() && (!counts_differently || self.can_tell_receipt());
+        let may_pause =
+            permissions::may_pause_writes(self.own_options, &own).await.map_err(not_yet(self.own_options))?;
+        let can_hold_writes = may_pause && (!counts_differently || self.can_tell_receipt());
         let cannot_elect = can_hold_writes && votes::may_be_spent(&mut self.replica, &own).await;
         // Without a majority, the masters behind a partition might elect another replica at the same time.
         let skips_election =

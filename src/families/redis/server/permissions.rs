@@ -138,6 +138,11 @@ pub async fn missing_to_hold_writes(
     missing_rights(Connection::open(options).await?, &commands).await
 }
 
+/// Returns whether the sidecar may pause the server's writes without affecting its reads.
+pub async fn may_pause_writes(options: &ConnectOptions, info: &Info) -> Result<bool, StoreError> {
+    Ok(info.can_pause_writes_only() && missing_to_run(options, &[PAUSE, UNPAUSE]).await?.is_empty())
+}
+
 /// Returns the permissions or commands that the sidecar is missing in order to change the server's role.
 pub async fn missing_to_change_roles(
     options: &ConnectOptions,
