@@ -156,13 +156,16 @@ fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
     if own.is_serving() && revival.outage == ServerOutage::Failing {
         return Some(own);
     }
-    let alive_until_ms = own.seen_at_ms?.max(own.written_at_ms.unwrap_or_default());
+    // A manager also replaces a master that has come back as a replica.
+    let led_at_ms =
+        if own.has_led_to_the_end { Some(own.seen_at_ms?) } else { own.seen_at_ms.and(own.led_at_ms) };
+    let led_until_ms = led_at_ms.max(own.written_at_ms)?;
     let may_have_led = |other: &DataCopy| {
         // A new master may have failed before its sidecar saw it.
         let margin_ms =
             if other.written_at_ms > other.seen_at_ms { FAILOVER_TIME_MIN_MS } else { APPEND_LAG_MAX_MS };
         let has_appended = other.source == CopySource::Log
-            && other.written_at_ms > Some(alive_until_ms.saturating_add(margin_ms));
+            && other.written_at_ms > Some(led_until_ms.saturating_add(margin_ms));
         // The failed master may have run on as a replica, after a failover that the agreed state has missed.
         has_appended || other.led_at_ms > own.led_at_ms
     };

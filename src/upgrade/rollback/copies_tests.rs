@@ -202,6 +202,20 @@ fn a_replica_s_expiring_keys_do_not_rule_out_its_master() {
 }
 
 #[test]
+fn a_master_that_runs_on_as_a_replica_is_not_complete_beside_a_later_log() {
+    let at_ms = |seconds: u64| Some(seconds * 1000);
+    let own = DataCopy {
+        is_current: true,
+        led_at_ms: at_ms(FAILED_AT_S),
+        written_at_ms: at_ms(FAILED_AT_S),
+        seen_at_ms: at_ms(FAILED_AT_S + 60),
+        ..memory(9)
+    };
+    assert_eq!(choice(&[own.clone(), log(FAILED_AT_S), memory(8)]), "n1 Complete []");
+    assert!(!choice(&[own, log(FAILED_AT_S + 30), memory(8)]).contains("Complete"));
+}
+
+#[test]
 fn a_doubt_explains_a_log_without_an_age() {
     let shrunk = DataCopy { source: CopySource::Log, ..DataCopy::default() };
     assert!(describe_copy(&"n1".into(), &shrunk, 0).contains("have shrunk since the last poll"));
