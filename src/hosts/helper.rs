@@ -20,7 +20,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_api::assessment::Reading;
 use segue_config::host::Host;
 use segue_store::{
-    failure::{MemoryLimit, StoredData},
+    failure::{AlignMode, Alignment, MemoryLimit, StoredData},
     health::LoggedEnd,
     upkeep::{Activity, KeyCount},
 };
@@ -137,6 +137,8 @@ pub enum Task {
     Depose,
     SetAside,
     Install,
+    /// Makes the config preserve the only copy across its next start, if a hook replaces [`Self::SetAside`].
+    AlignConfig(AlignMode),
     Start,
     /// Completes what was put off until the server runs again, such as the restart of its Sentinels.
     Settle,
@@ -164,6 +166,7 @@ pub enum Event {
     Keys([String; 3]),
     StoredData(StoredData),
     ProcessEnd(LoggedEnd),
+    Aligned(Alignment),
     /// The directory that keeps files which may have newer writes than the master.
     NewerFiles(PathBuf),
     /// The keys of the only copy, which is about to be stopped.
@@ -336,6 +339,10 @@ impl Reporter {
 
     pub fn newer_files(&self, directory: PathBuf) {
         (self.send)(&Event::NewerFiles(directory));
+    }
+
+    pub fn aligned(&self, alignment: Alignment) {
+        (self.send)(&Event::Aligned(alignment));
     }
 
     pub fn keys(&self, files: [String; 3]) {

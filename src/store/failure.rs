@@ -30,15 +30,21 @@ pub trait FailureControl: Send + Sync {
     /// Kills the server's process, which saves nothing.
     async fn kill(&self) -> Result<(), DriverError>;
 
-    /// Returns the running server's config file, if that decides its role and this process sees the same file.
-    async fn role_file(&self) -> Option<PathBuf>;
+    /// Returns the running server's config file, if this process sees the same file.
+    async fn config_file(&self) -> Option<PathBuf>;
 
-    /// Edits the [`Self::role_file`] of a stopped master with these `settings`, so that it starts without accepting writes.
-    async fn depose(&self, role_file: &Path, settings: &Settings) -> Result<(), DriverError>;
+    /// Edits the [`Self::config_file`] of a stopped master with these `settings`, so that it starts without accepting writes.
+    async fn depose(&self, config_file: &Path, settings: &Settings) -> Result<(), DriverError>;
 
-    /// Edits the [`Self::role_file`] of a stopped server so that it loads its log, which may have been turned on only at run time.
-    /// Returns whether that was necessary.
-    async fn turn_on_log(&self, role_file: &Path, settings: &Settings) -> Result<bool, DriverError>;
+    /// Makes the [`Self::config_file`] of a server with these `settings` load its newest data, and evict no more than under its last
+    /// `limit`. If the file can't be read, it is judged by what the server was first seen with.
+    fn align_config(
+        &self,
+        mode: AlignMode,
+        config_file: Option<&Path>,
+        settings: &Settings,
+        limit: Option<&MemoryLimit>,
+    ) -> Alignment;
 
     /// Keeps failover managers from promoting the server, until [`Self::allow_promotion`] or its next restart.
     async fn bar_promotion(&self) -> Result<(), DriverError>;
@@ -90,11 +96,50 @@ pub struct LastKnown {
 }
 
 /// The settings that decide whether a server evicts keys.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemoryLimit {
     /// 0 if there is no limit.
     pub bytes: u64,
     pub policy: String,
+    /// Whether there is a limit, at which the server evicts keys instead of refusing writes.
+    pub evicts: bool,
+}
+
+impl MemoryLimit {
+    /// Returns whether this limit could evict keys that the `other` one keeps.
+    #[must_use]
+    pub fn is_stricter_than(&self, other: &Self) -> bool {
+        self.evicts && (!other.evicts || self.bytes < other.bytes || self.policy != other.policy)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FileKind {
+    Log,
+    Snapshot,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AlignMode {
+    /// Only finds out what an edit of the running server's config would achieve.
+    Trial,
+    /// Edits the config of the stopped server, which is to load its `newest` files.
+    Edit { newest: Option<FileKind> },
+}
+
+/// The result of making a server's config preserve its data across a start.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Alignment {
+    /// The lines that the config has lacked.
+    pub lines: Vec<String>,
+    /// Why they can't be written.
+    pub obstacle: Option<String>,
+    /// The limit with which the server will start, unless its command line overrides that.
+    pub limit: MemoryLimit,
+    /// Whether it will load a log, likewise.
+    pub loads_log: bool,
 }
 
 impl LastKnown {

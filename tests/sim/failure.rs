@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use segue_api::data::LogMark;
 use segue_store::{
     cause::DriverError,
-    failure::{FailureControl, LastKnown, Presence, StoredData},
+    failure::{AlignMode, Alignment, FailureControl, LastKnown, MemoryLimit, Presence, StoredData},
     upkeep::Settings,
 };
 
@@ -124,10 +124,8 @@ impl FailureControl for Handle {
         Ok(())
     }
 
-    async fn role_file(&self) -> Option<PathBuf> {
-        let world = self.lock();
-        (world.setup.config_writer == ConfigWriter::Sidecar && world.setup.shape.shards == 1)
-            .then(|| "redis.conf".into())
+    async fn config_file(&self) -> Option<PathBuf> {
+        (self.lock().setup.config_writer == ConfigWriter::Sidecar).then(|| "redis.conf".into())
     }
 
     async fn depose(&self, _: &Path, _: &Settings) -> Result<(), DriverError> {
@@ -135,8 +133,14 @@ impl FailureControl for Handle {
         Ok(())
     }
 
-    async fn turn_on_log(&self, _: &Path, _: &Settings) -> Result<bool, DriverError> {
-        Ok(false)
+    fn align_config(
+        &self,
+        _: AlignMode,
+        _: Option<&Path>,
+        _: &Settings,
+        _: Option<&MemoryLimit>,
+    ) -> Alignment {
+        Alignment::default()
     }
 
     async fn bar_promotion(&self) -> Result<(), DriverError> {

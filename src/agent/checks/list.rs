@@ -88,7 +88,7 @@ checks! { Method;
     CONTENT = Check::new("content", THOROUGH, "The new release can hold every key. Only the preflight reads the data. Only warns if it can't, or with `loss = \"degrade\"`.")
         .waivable("A single server loses that content, and keeps its original snapshot. Links still follow `loss`.")
         => on_server!(content);
-    MEMORY = Check::new("memory", THOROUGH, "The new release has room for the data. Only the preflight estimates that. Without an estimate, only warns, unless a master could evict keys as it restarts in place.")
+    MEMORY = Check::new("memory", THOROUGH, "The new release has room for the data. Only the preflight estimates that. Without an estimate, only warns, unless a master could evict keys as it restarts in place. With a `set_aside` hook, its config must have the present limit, or be writable.")
         .waivable("The upgraded master evicts keys or refuses writes.")
         => on_server!(memory);
 }

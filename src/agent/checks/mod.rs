@@ -6,6 +6,7 @@ pub(crate) mod only_copy;
 pub(crate) mod plan;
 pub mod preconditions;
 mod server;
+pub(crate) mod start_config;
 mod subject;
 
 use futures_util::future::BoxFuture;

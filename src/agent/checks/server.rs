@@ -14,6 +14,7 @@ use segue_upgrade::topology::SMALL_NODES_MAX;
 use super::{
     CheckStage, Checked, Server, Subject, only_copy,
     preconditions::{self, Quorum},
+    start_config::StartConfig,
 };
 use crate::{
     mesh::supplement::HostReport,
@@ -99,11 +100,18 @@ pub(super) async fn content(subject: &Subject<'_>, server: &Server<'_>) -> Check
 pub(super) async fn memory(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
     let doubt =
         counters(subject, server).await?.filter(|(_, counters)| !counters.usage.is_far_below_limits());
-    Ok(Vec::from_iter(
-        doubt.map(|(to, _)| {
-            until_preflight(&format!("it is not known yet whether {to} has room for the data"))
-        }),
-    ))
+    let doubt = doubt
+        .map(|(to, _)| until_preflight(&format!("it is not known yet whether {to} has room for the data")));
+    Ok(stricter_limit(subject, server).await.into_iter().chain(doubt).collect())
+}
+
+/// Objects if the only copy would start with a limit that evicts more than its present one.
+async fn stricter_limit(subject: &Subject<'_>, server: &Server<'_>) -> Option<Finding> {
+    let &Subject { host, upgrade, .. } = subject;
+    let is_at_risk = server.has_only_copy() && !upgrade.hooks.set_aside.is_built_in();
+    let upkeep = server.driver.setup().upkeep().filter(|_| is_at_risk)?;
+    let last_limit = upkeep.last_known().and_then(|known| known.memory_limit);
+    StartConfig { host, upgrade, upkeep, last_limit }.judge_running(CauseCode::MEMORY).await
 }
 
 /// Returns the evidence that needs no snapshot, except in the preflight, which assesses the one that it saves.
@@ -170,8 +178,7 @@ async fn may_succeed(subject: &Subject<'_>, server: &Server<'_>) -> bool {
 /// Runs the check that the stop step will repeat.
 pub(super) async fn only_copy(subject: &Subject<'_>, server: &Server<'_>) -> Checked {
     let &Subject { upgrade, to, .. } = subject;
-    let is_only_copy = server.master_keeps_role && server.status.is_master && !server.has_shards;
-    if !is_only_copy {
+    if !server.has_only_copy() {
         return Ok(Vec::new());
     }
     let Some(upkeep) = server.driver.setup().upkeep() else { return Ok(Vec::new()) };

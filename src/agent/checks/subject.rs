@@ -117,6 +117,11 @@ impl<'a> Server<'a> {
         }
     }
 
+    /// Returns whether the server will restart from its own files, without another to sync from.
+    pub(super) const fn has_only_copy(&self) -> bool {
+        self.master_keeps_role && self.status.is_master && !self.has_shards
+    }
+
     /// Returns the master that this server may have to replace.
     pub(super) const fn replaces(&self) -> Option<&PeerName> {
         if self.master_keeps_role || self.is_chained { None } else { self.master.as_ref() }

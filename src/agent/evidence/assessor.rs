@@ -224,6 +224,7 @@ impl Assessor<'_> {
             | Event::Kept(_)
             | Event::StoredData(_)
             | Event::ProcessEnd(_)
+            | Event::Aligned(_)
             | Event::NewerFiles(_)
             | Event::Done
             | Event::Failed(_) => {}

@@ -17,7 +17,7 @@ use segue_upgrade::{
     rollback::{
         outages::ServerReport,
         queries::RepairQueries,
-        repairs::{ChosenCopy, CopySource, DataCopy, Revival, ServerOutage},
+        repairs::{CopySource, DataCopy, Revival, ServerOutage},
         revival::RevivalPart,
     },
     steps::{Step, Timestamp},
@@ -137,58 +137,6 @@ impl StepContext<'_> {
         Err(self.withdraw_choice(revival, "the server's files no longer have the chosen copy").await)
     }
 
-    /// Returns whether this node's copy was chosen for its log, and no built-in step has saved the settings that load it.
-    fn relies_on_unsaved_log(&self) -> bool {
-        let revival = self.transaction.revival_of(&self.node.name).filter(|_| self.is_chosen());
-        let Some(ChosenCopy { copy, .. }) = revival.and_then(|revival| revival.chosen.as_ref()) else {
-            return false;
-        };
-        let is_in_log = match copy.source {
-            CopySource::Memory => copy.had_log,
-            // A log that the sidecar has not seen in use may be a leftover, unless the sidecar has seen nothing at all.
-            CopySource::Log => copy.had_log || copy.seen_at_ms.is_none(),
-            CopySource::Snapshot | CopySource::Nothing | CopySource::Unknown => false,
-        };
-        is_in_log && !self.upgrade.hooks.set_aside.is_built_in()
-    }
-
-    /// Makes the server's next start load the chosen log. Otherwise it would load an older snapshot.
-    pub(super) async fn turn_on_chosen_log(&self, run: &mut StepRun<'_>) {
-        let Some(upkeep) = self.node.upkeep().filter(|_| self.relies_on_unsaved_log()) else { return };
-        let Some(OldStore { role_file: Some(file), settings, .. }) = self.old_store() else { return };
-        match upkeep.turn_on_log(&file, &settings).await {
-            Ok(false) => {}
-            Ok(true) => run.output.push(format!(
-                "turned on the append-only file in {}, because it has the newest data",
-                file.display()
-            )),
-            // The operator's hook may turn it on in another way, which shows after the start.
-            Err(error) => run
-                .output
-                .push(format!("{WARNING}the server's config may not turn on its append-only file: {error}")),
-        }
-    }
-
-    /// Fails if the server has ignored the chosen log. Restoring its settings would then overwrite that.
-    pub(super) fn check_chosen_log(&self, own: &StoreStatus) -> Result<(), StepError> {
-        let waiver = CauseCode::DATA_MISSING;
-        if !self.relies_on_unsaved_log() || self.transaction.waives(waiver.clone()) {
-            return Ok(());
-        }
-        if own.loading {
-            return Err(StepError::NotYet(Cause::Loading));
-        }
-        let known = self.node.upkeep().and_then(|upkeep| upkeep.last_known());
-        if known.is_none_or(|known| known.has_current_log || known.log_bytes > 0) {
-            return Ok(());
-        }
-        let why = format!(
-            "the server has ignored its append-only file, which has the newest data: stop it, and turn that file on in its config; \
-             or accept the loss with segue upgrade waive {waiver}"
-        );
-        Err(StepError::fails(waiver, why))
-    }
-
     /// Has the copies compared again, and returns the error with which the step waits for that.
     async fn withdraw_choice(&self, revival: &Revival, why: &str) -> StepError {
         let report = ServerReport::CopyChanged { revival: revival.number };
@@ -208,7 +156,9 @@ impl StepContext<'_> {
         }
         let deposed = match self.old_store() {
             _ if self.upgrade.host.is_some() => self.run_task(Task::Depose, generation, run).await,
-            Some(OldStore { role_file: Some(file), settings, .. }) => {
+            // A node of a sharded cluster learns its role from the others.
+            _ if self.transaction.topology.has_shards() => Ok(()),
+            Some(OldStore { config_file: Some(file), settings, .. }) => {
                 upkeep.depose(&file, &settings).await.map_err(StepError::from)
             }
             _ => Ok(()),

@@ -124,6 +124,7 @@ impl StepContext<'_> {
             | Event::Keys(_)
             | Event::StoredData(_)
             | Event::ProcessEnd(_)
+            | Event::Aligned(_)
             | Event::Done
             | Event::Failed(_) => {}
         };

@@ -12,6 +12,7 @@
 //! | `hooks`, [`placeholders`] | run a hook, or a task of the host's helper |
 //! | `start_check`, `room`, `only_copy` | verify before a stop that the next release starts, has room, and gets every write |
 //! | `failed` | stops a server that has failed, and gives up no copy while there is no master |
+//! | `start_config` | makes the only copy start with its newest files and its last memory limit, where hooks adapt its files |
 //! | `loaded` | verifies after a start that the only copy has arrived |
 //! | `old_store` | records the server before its upgrade, for comparison afterwards |
 //! | `shards` | what differs in a sharded cluster |
@@ -36,6 +37,7 @@ mod room;
 mod shards;
 mod start;
 mod start_check;
+mod start_config;
 mod stop;
 mod switchover;
 pub mod upkeep;

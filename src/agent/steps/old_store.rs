@@ -11,6 +11,7 @@ use segue_base::atomic_file;
 use segue_store::{
     cause::{Cause, StepError},
     driver::StoreStatus,
+    failure::MemoryLimit,
     upkeep::{Restored, Settings, Upkeep},
 };
 use segue_upgrade::{
@@ -34,9 +35,9 @@ pub struct OldStore {
     transaction: u64,
     /// The config file paths, as reported by the server.
     pub files: Vec<PathBuf>,
-    /// The config file in which the sidecar can change the role of the stopped server.
+    /// The config file that the sidecar can edit once the server has stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) role_file: Option<PathBuf>,
+    pub(super) config_file: Option<PathBuf>,
     /// The permissions of the server's users. See [`Setup::rights`](segue_store::control::Setup::rights).
     rights: Vec<String>,
     /// The version string as reported by the server. Missing in records written by earlier Segue releases.
@@ -46,9 +47,12 @@ pub struct OldStore {
     /// values.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub(crate) settings: Settings,
+    /// Its memory limit at that time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) memory_limit: Option<MemoryLimit>,
     /// Whether the server has gone on running since then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    may_be_outdated: bool,
+    pub(super) may_be_outdated: bool,
     /// Identifies the rollback that has begun to stop this server in place, after checking its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     stopped_in: Option<u64>,
@@ -119,7 +123,8 @@ impl StepContext<'_> {
             Err(error) => run.output.push(format!("the server's settings are not compared: {error}")),
         }
         if let Some(upkeep) = self.node.upkeep() {
-            old.role_file = upkeep.role_file().await.or(old.role_file);
+            old.config_file = upkeep.config_file().await.or(old.config_file);
+            old.memory_limit = upkeep.last_known().and_then(|known| known.memory_limit);
         }
         if let Err(error) = old.write(&self.node.config().state.dir) {
             run.output.push(format!("the server's settings and users are not compared: {FILE}: {error}"));

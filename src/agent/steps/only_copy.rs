@@ -24,6 +24,12 @@ use super::{StepContext, StepRun};
 use crate::checks::only_copy;
 
 impl StepContext<'_> {
+    /// Returns whether the server restarts from its own files, and no other could replace those.
+    pub(super) fn has_only_copy(&self) -> bool {
+        let Self { node, upgrade, transaction, .. } = self;
+        only_copy::restart(node, upgrade, transaction, node.target_generation(transaction)).is_some()
+    }
+
     /// Refuses a stop that couldn't have its proof. That includes the stop with which a failed upgrade is undone.
     pub(super) async fn check_only_copy(&self) -> Result<(), Cause> {
         let Self { upgrade, transaction, .. } = self;

@@ -28,17 +28,6 @@ const SAMPLE_AGE_MS_MAX: u64 = 60_000;
 /// How to accept an overflow in an upgrade that began with sidecars that have no waivers.
 const EXEMPTION: &str = "add \"maxmemory\" to ignore_settings in [upgrade], and reload the sidecars";
 
-/// Returns the check that the operator would have to waive.
-const fn memory_code(transaction: &Transaction) -> CauseCode {
-    if is_rolling_back(transaction) { CauseCode::ROLLBACK_MEMORY } else { CauseCode::MEMORY }
-}
-
-/// A mesh with older sidecars has no waivers, and only the setting.
-fn accepts_overflow(StepContext { transaction, upgrade, .. }: &StepContext) -> bool {
-    transaction.waives(memory_code(transaction))
-        || upgrade.ignore_settings.iter().any(|name| name == "maxmemory")
-}
-
 fn unread_usage() -> StepError {
     StepError::waits(CauseCode::SERVER_ERROR, "the server's use of memory can't be read")
 }
@@ -49,6 +38,33 @@ fn may_evict_unseen(memory: &assessment::Finding, has_need: bool, usage: &Usage)
 }
 
 impl StepContext<'_> {
+    /// Returns the check that the operator would have to waive.
+    pub(super) const fn memory_code(&self) -> CauseCode {
+        if is_rolling_back(&self.transaction) { CauseCode::ROLLBACK_MEMORY } else { CauseCode::MEMORY }
+    }
+
+    /// A mesh with older sidecars has no waivers, and only the setting.
+    pub(super) fn accepts_overflow(&self) -> bool {
+        self.transaction.waives(self.memory_code())
+            || self.upgrade.ignore_settings.iter().any(|name| name == "maxmemory")
+    }
+
+    /// Returns the failure of a step that would cost keys or writes for lack of memory, with the way to accept that.
+    pub(super) fn memory_refusal(&self, message: &str) -> StepError {
+        let code = self.memory_code();
+        let way_out = match self.transaction.facts() {
+            Some(_) if self.transaction.is_abortable_rollback() => &format!(
+                "accept that with segue upgrade rollback --waive {code}, or keep the new release with segue upgrade abort"
+            ),
+            Some(_) if is_rolling_back(&self.transaction) => {
+                &format!("accept that with segue upgrade rollback --waive {code}")
+            }
+            Some(_) => &format!("accept that with segue upgrade waive {code}"),
+            None => EXEMPTION,
+        };
+        StepError::fails(code, format!("{message}; or {way_out}"))
+    }
+
     /// Assesses this shard's data for the new release, in the preflight.
     pub(super) async fn assess_upgrade(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         let transaction = &self.transaction;
@@ -86,7 +102,7 @@ impl StepContext<'_> {
         let accepts_losses =
             transaction.waives(CauseCode::CONTENT) || degrades && transaction.nodes.len() > 1;
         let is_waived = |code: &CauseCode| {
-            if *code == CauseCode::MEMORY { accepts_overflow(self) } else { accepts_losses }
+            if *code == CauseCode::MEMORY { self.accepts_overflow() } else { accepts_losses }
         };
         run.output.extend(decide(findings, Occasion::Preflight, is_waived)?);
         Ok(())
@@ -99,7 +115,7 @@ impl StepContext<'_> {
         has_served
             && (self.keeps_role() || self.is_chosen())
             && is_rolling_back(transaction)
-            && !accepts_overflow(self)
+            && !self.accepts_overflow()
     }
 
     /// Returns whether the old release has room for the data that the server had when it last answered. The files of a failed
@@ -140,15 +156,7 @@ impl StepContext<'_> {
         if finding.answer != Answer::No && !may_evict_unseen(&finding, need.is_ok(), &counters.usage) {
             return Ok(());
         }
-        let code = CauseCode::ROLLBACK_MEMORY;
-        let way_out = match self.transaction.facts() {
-            Some(_) if self.transaction.is_abortable_rollback() => &format!(
-                "accept that with segue upgrade rollback --waive {code}, or keep the new release with segue upgrade abort"
-            ),
-            Some(_) => &format!("accept that with segue upgrade rollback --waive {code}"),
-            None => EXEMPTION,
-        };
-        Err(StepError::fails(code, format!("{}; or {way_out}", finding.message())))
+        Err(self.memory_refusal(&finding.message()))
     }
 
     /// Waits while this replica, which has just changed its release, exceeds the limit that it shares with its master. Changing the
@@ -181,7 +189,7 @@ impl StepContext<'_> {
 }
 
 fn overflow(context: &StepContext<'_>, node: &PeerName, replica: &Usage, master: &Usage) -> Option<Cause> {
-    if accepts_overflow(context) {
+    if context.accepts_overflow() {
         return None;
     }
     let transaction = &context.transaction;
@@ -190,5 +198,5 @@ fn overflow(context: &StepContext<'_>, node: &PeerName, replica: &Usage, master:
     if !FormatRules::of_upgrade(transaction).has(Feature::Waivers) {
         why = format!("{why}: raise its maxmemory, or {EXEMPTION}");
     }
-    Some(Cause::Coded(memory_code(transaction), why))
+    Some(Cause::Coded(context.memory_code(), why))
 }

@@ -54,7 +54,7 @@ impl StepContext<'_> {
         }
         if !run.hook_done {
             self.clear_start(run).await?;
-            self.turn_on_chosen_log(run).await;
+            self.align_config(run).await?;
         }
         let started = self.run_once(&self.upgrade.hooks.start, run).await;
         if matches!(started, Err(StepError::Failed(_))) {

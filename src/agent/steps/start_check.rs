@@ -61,6 +61,7 @@ impl StepContext<'_> {
         if has_served && let Some(before) = self.old_store() {
             self.record_settings(before, run).await;
         }
+        self.check_start_config().await?;
         self.check_room_in_place().await?;
         let is_foreign = self.transaction.changed_outside(&self.node.name).is_some();
         // Clients may have written to a master in place although its start has counted as failed.

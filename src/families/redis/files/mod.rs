@@ -13,6 +13,7 @@
 //! | [`decide`] | chooses what to convert, as a pure function |
 //! | `refit` | carries that out on a host |
 //! | `remains` | examines and keeps the files of a server that has failed |
+//! | `vital` | edits the settings that decide whether a start keeps the data |
 //! | `second_names` | links data files into a new directory |
 //! | `header` | detects which release wrote a snapshot, and when |
 
@@ -31,6 +32,7 @@ mod refit;
 mod remains;
 pub(crate) mod role_file;
 pub(crate) mod second_names;
+pub(crate) mod vital;
 
 pub use config::{ConfigFiles, Directive, Edit, LineEdit};
 pub use data::{DataFiles, written_bytes};

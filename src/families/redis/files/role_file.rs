@@ -16,7 +16,7 @@ use segue_store::{
 use crate::{
     connection::{Connection, StoreError},
     files::{
-        ConfigFiles, DataFiles,
+        ConfigFiles,
         config_rewrite::{self, NotRewritten},
         path_of,
     },
@@ -133,7 +133,7 @@ pub fn main_file(info: &Info) -> Result<&Path> {
     Ok(Path::new(main))
 }
 
-fn read_from(main: &Path, settings: &Settings) -> Result<ConfigFiles> {
+pub fn read_from(main: &Path, settings: &Settings) -> Result<ConfigFiles> {
     let dir = settings.get("dir").map_or(Path::new("/"), |dir| path_of(dir));
     Ok(ConfigFiles::locate(main, dir)?.0)
 }
@@ -143,22 +143,6 @@ pub fn park_stopped(main: &Path, settings: &Settings) -> Result<()> {
     let mut files = read_from(main, settings)?;
     files.set_role(Some(&parking_address()));
     replace_changed(&files, &Account::own(), false)
-}
-
-/// Makes the config files of a stopped server turn on its append-only file. Returns false if they do already.
-pub fn turn_on_log(main: &Path, settings: &Settings) -> Result<bool> {
-    let mut files = read_from(main, settings)?;
-    if files.is_on("appendonly") {
-        return Ok(false);
-    }
-    let dir = settings.get("dir").context("the server's directory is unknown")?;
-    ensure!(
-        DataFiles::of(settings).has_log(path_of(dir)),
-        "there is no such file, so the server would start empty"
-    );
-    files.set_value("appendonly", b"yes");
-    replace_changed(&files, &Account::own(), false)?;
-    Ok(true)
 }
 
 /// Returns the process with the ID that a server reports, unless that is another one, because the server is in a container.
@@ -183,7 +167,7 @@ pub async fn write(
     replace_changed(files, account, is_trusted)
 }
 
-fn replace_changed(files: &ConfigFiles, account: &Account, is_trusted: bool) -> Result<()> {
+pub fn replace_changed(files: &ConfigFiles, account: &Account, is_trusted: bool) -> Result<()> {
     for (file, content, is_changed) in files.contents() {
         if is_changed {
             account.replace_revision(file, files.revision(file), &content, is_trusted)?;
@@ -218,26 +202,5 @@ const fn consequence(party: Option<Party>) -> &'static str {
         Some(Party::OldMaster) => "as a second master, with outdated data",
         Some(Party::Successor) => "as a replica of the old master, which leaves no master or an outdated one",
         None => "as a replica of the old master",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::*;
-
-    #[test]
-    fn a_log_is_turned_on_only_if_it_exists() {
-        let dir = tempfile::tempdir().unwrap();
-        let main = dir.path().join("redis.conf");
-        fs::write(&main, "save 60 1\n").unwrap();
-        let settings = Settings::from([("dir".to_owned(), dir.path().to_str().unwrap().into())]);
-        assert!(turn_on_log(&main, &settings).is_err());
-        assert_eq!(fs::read_to_string(&main).unwrap(), "save 60 1\n");
-
-        fs::write(dir.path().join("appendonly.aof"), "").unwrap();
-        assert!(turn_on_log(&main, &settings).unwrap());
-        assert!(!turn_on_log(&main, &settings).unwrap());
     }
 }

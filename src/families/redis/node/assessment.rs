@@ -136,7 +136,7 @@ impl Node<'_> {
             "run segue upgrade rollback --waive rollback-memory"
         };
         let message =
-            format!("{}; to accept that, {consent}; the server's files are unchanged", concern.message());
+            format!("{}; to accept that, {consent}; the server's data is intact", concern.message());
         if estimator.usage.evicts && estimator.usage.limit_bytes.is_some() {
             bail!(MayEvict(message));
         }

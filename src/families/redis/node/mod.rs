@@ -12,6 +12,7 @@
 //! | `stop`, `restart` | stop the server; snapshot and start it |
 //! | `failed` | examines, kills and deposes a server that has failed |
 //! | `unexamined` | catches up with the changes to such a server since its record |
+//! | `align` | edits the settings on which the only copy depends, if `set_aside` is a hook |
 //! | `loading` | keeps the only copy's files until they are loaded |
 //! | `neighbours`, `placement` | find the host's other servers, and decide whether to install a build or run it from a copy |
 //! | `install` | switches the server and its Sentinels to a build |
@@ -22,6 +23,7 @@
 //!
 //! Any task may be interrupted and rerun, and the node may be changed externally between tasks.
 
+mod align;
 mod assessment;
 mod builds;
 mod carry;
@@ -63,7 +65,7 @@ use segue_hosts::{
     systemd::Unit,
 };
 use segue_ops::init::tls;
-use segue_store::{control::StartRole, driver::ConnectOptions};
+use segue_store::{control::StartRole, driver::ConnectOptions, failure::AlignMode};
 
 use crate::{
     connection::pool,
@@ -117,7 +119,11 @@ pub async fn run(
     // An abandoned installation runs to its end, and the next task waits for it.
     let is_query = matches!(
         request.task,
-        Task::ShareKeys | Task::CheckOnlyCopy | Task::FindClient(_) | Task::ExamineEnd(_)
+        Task::ShareKeys
+            | Task::CheckOnlyCopy
+            | Task::AlignConfig(AlignMode::Trial)
+            | Task::FindClient(_)
+            | Task::ExamineEnd(_)
     );
     let lock = if is_query { None } else { File::open(dir).ok() };
     while lock.as_ref().is_some_and(|lock| matches!(lock.try_lock(), Err(fs::TryLockError::WouldBlock))) {
@@ -149,6 +155,7 @@ pub async fn run(
         Task::Stop => node.keeping_down(node.stop()).await,
         Task::SetAside => node.keeping_down(node.set_aside()).await,
         Task::Install => node.keeping_down(node.install()).await,
+        Task::AlignConfig(mode) => node.align_config(mode).await,
         Task::Start => node.start().await,
         Task::ShareKeys => node.share_keys().await,
         Task::FindClient(connection) => node.find_client(connection).await,
@@ -559,9 +566,8 @@ impl Node<'_> {
             }
             let original = self.request.accepts_losses.then(|| record.data.unused_original(dir));
             let fitted = service.account.run(|| refit.for_only_copy(record.skips_save, original.as_deref()));
-            return fitted.map_err(|why| {
-                anyhow!("the master would start empty, because {why:#}; its files are unchanged")
-            });
+            return fitted
+                .map_err(|why| anyhow!("the master would start empty, because {why:#}; its data is intact"));
         }
         let uses_snapshot = self.may_start_from_snapshot(record);
         let fitted = service.account.run(|| refit.for_replica(uses_snapshot))?;

@@ -12,7 +12,7 @@ use super::{
     record::Record,
     server::{Server, ServerFiles},
 };
-use crate::files::{DataFiles, LogEvidence, bytes_of, path_of};
+use crate::files::{DataFiles, LogEvidence, path_of, vital::lacking_limit};
 
 impl Node<'_> {
     /// Returns the files with the newest data. `appends` is set if those are the append-only files.
@@ -82,34 +82,6 @@ fn lacking_settings(files: &ServerFiles, data: &DataFiles, limit: Option<&Memory
     if config.value("dbfilename").is_some_and(|name| path_of(&name) != data.snapshot) {
         lacking.insert("dbfilename".to_owned(), data.snapshot.as_os_str().as_bytes().into());
     }
-    let Some(MemoryLimit { bytes, policy }) = limit else { return lacking };
-    let configured_bytes = config.value("maxmemory").and_then(|value| bytes_of(&value));
-    if !has_room(configured_bytes, *bytes) {
-        lacking.insert("maxmemory".to_owned(), bytes.to_string().into());
-    }
-    let configured_policy = config.value("maxmemory-policy").unwrap_or_else(|| "noeviction".into());
-    if !configured_policy.eq_ignore_ascii_case(policy.as_bytes()) {
-        lacking.insert("maxmemory-policy".to_owned(), policy.clone().into());
-    }
+    lacking.extend(limit.into_iter().flat_map(|limit| lacking_limit(config, limit)));
     lacking
-}
-
-/// Returns whether the configured `maxmemory` may replace the last one. The operator may have raised it so that the rollback can go on.
-const fn has_room(configured_bytes: Option<u64>, last_bytes: u64) -> bool {
-    match configured_bytes {
-        None => last_bytes == 0,
-        Some(0) => true,
-        Some(bytes) => last_bytes > 0 && bytes >= last_bytes,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_limit_that_is_configured_and_no_lower_replaces_the_last_one() {
-        assert!(has_room(Some(9), 9) && has_room(Some(0), 9) && has_room(None, 0));
-        assert!(!has_room(Some(8), 9) && !has_room(Some(9), 0) && !has_room(None, 9));
-    }
 }

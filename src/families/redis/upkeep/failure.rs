@@ -13,16 +13,16 @@ use segue_base::{net::is_own_ip, tls::TlsError};
 use segue_hosts::process::Process;
 use segue_store::{
     driver::DriverError,
-    failure::{FailureControl, LastKnown, MemoryLimit, Presence, StoredData},
+    failure::{AlignMode, Alignment, FailureControl, LastKnown, MemoryLimit, Presence, StoredData},
     upkeep::Settings,
 };
 use tokio::{net::lookup_host, task::spawn_blocking, time::sleep};
 
-use super::set;
+use super::{own_config, set};
 use crate::{
     RedisDriver,
     connection::{Connection, StoreError, pool, reply::ReplyKind},
-    files::{DataFiles, path_of, role_file},
+    files::{DataFiles, LogEvidence, path_of, role_file, vital},
     info::Info,
     server::effective::{config_command, read_settings},
 };
@@ -46,6 +46,8 @@ const SAVE_POLL_PERIOD: Duration = Duration::from_millis(100);
 pub struct PersistenceWatch {
     run_id: String,
     known: Option<LastKnown>,
+    /// The limit that the process was first seen with, which is the best guess at an unreadable config.
+    first_limit: Option<MemoryLimit>,
     /// Whether the process has had a complete log as a master. A later rewrite leaves that intact, even if it fails.
     has_established_log: bool,
     online_replicas: usize,
@@ -79,13 +81,14 @@ impl PersistenceWatch {
         let has_current_log = has_log && info.get("aof_last_write_status") == Some("ok");
         let log_marks = if has_current_log { self.marks_with(info, status.offset) } else { Vec::new() };
         let written_until = self.observe_writes(info, status.offset);
+        let memory_limit =
+            info.get("maxmemory_policy").map(|policy| vital::memory_limit(info.number("maxmemory"), policy));
+        self.first_limit = self.first_limit.take().or_else(|| memory_limit.clone());
         self.known = Some(LastKnown {
             keys: info.keys(),
             expiring_keys: info.expiring_keys().saturating_add(info.keys_with_expiring_fields()),
             used_bytes: info.number("used_memory"),
-            memory_limit: info
-                .get("maxmemory_policy")
-                .map(|policy| MemoryLimit { bytes: info.number("maxmemory"), policy: policy.to_owned() }),
+            memory_limit,
             has_current_log,
             log_bytes: info.number("aof_current_size"),
             log_marks,
@@ -151,12 +154,13 @@ impl FailureControl for RedisDriver {
     }
 
     async fn examine_files(&self, settings: &Settings) -> Result<StoredData, DriverError> {
-        // The log may have been turned on since the settings were recorded.
-        let mut settings = settings.clone();
-        if self.last_known().is_some_and(|known| known.has_current_log) {
-            settings.insert("appendonly".to_owned(), "yes".into());
-        }
-        on_files(&settings, DataFiles::examine).await
+        // The log may have been turned on or off since the settings were recorded.
+        let polled = self.last_known().and_then(|known| known.used_log());
+        let evidence = LogEvidence { polled, configured: None, recorded_at: None };
+        let examine = move |files: &DataFiles, dir: &Path| {
+            DataFiles { appends: files.is_log_in_use(dir, &evidence), ..files.clone() }.examine(dir)
+        };
+        on_files(settings, examine).await
     }
 
     async fn keep_newer_files(&self, settings: &Settings) -> Result<Option<PathBuf>, DriverError> {
@@ -193,17 +197,24 @@ impl FailureControl for RedisDriver {
         killed.await.map_err(|why| DriverError::Failed(format!("{why:#}")))
     }
 
-    async fn role_file(&self) -> Option<PathBuf> {
+    async fn config_file(&self) -> Option<PathBuf> {
         let info = self.on_own(async |mut own| own.info().await).await.ok()?;
-        role_file::main_file(&info).ok().filter(|_| !info.is_of_cluster()).map(Path::to_owned)
+        role_file::main_file(&info).ok().map(Path::to_owned)
     }
 
-    async fn depose(&self, role_file: &Path, settings: &Settings) -> Result<(), DriverError> {
-        role_file::park_stopped(role_file, settings).map_err(|why| DriverError::Failed(format!("{why:#}")))
+    async fn depose(&self, config_file: &Path, settings: &Settings) -> Result<(), DriverError> {
+        role_file::park_stopped(config_file, settings).map_err(|why| DriverError::Failed(format!("{why:#}")))
     }
 
-    async fn turn_on_log(&self, role_file: &Path, settings: &Settings) -> Result<bool, DriverError> {
-        role_file::turn_on_log(role_file, settings).map_err(|why| DriverError::Failed(format!("{why:#}")))
+    fn align_config(
+        &self,
+        mode: AlignMode,
+        config_file: Option<&Path>,
+        settings: &Settings,
+        limit: Option<&MemoryLimit>,
+    ) -> Alignment {
+        let first_limit = self.persistence.lock().first_limit.clone();
+        own_config::align(mode, config_file, settings, limit, first_limit.as_ref())
     }
 
     async fn bar_promotion(&self) -> Result<(), DriverError> {
@@ -259,7 +270,7 @@ fn presence_after(error: &StoreError) -> Presence {
 
 async fn on_files<T: Send + 'static>(
     settings: &Settings,
-    work: fn(&DataFiles, &Path) -> anyhow::Result<T>,
+    work: impl FnOnce(&DataFiles, &Path) -> anyhow::Result<T> + Send + 'static,
 ) -> Result<T, DriverError> {
     let (files, dir) = (DataFiles::of(settings), settings.get("dir").map(|dir| path_of(dir).to_owned()));
     let done = async {

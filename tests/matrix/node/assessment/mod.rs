@@ -82,7 +82,7 @@ fn a_single_server_that_is_down_is_judged_by_its_files() -> Result<()> {
         assert_fails_with(site.segue(0, "upgrade rollback"), &["is refused", "evict"])?;
         assert_fails_with(
             site.segue(0, "upgrade rollback --force --wait"),
-            &["maxmemory", "files are unchanged"],
+            &["maxmemory", "data is intact"],
         )?;
 
         set_everywhere(&site, "maxmemory 64mb")?;

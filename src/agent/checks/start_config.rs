@@ -1,0 +1,90 @@
+//! Judges the config with which the only copy will start if `set_aside` is a hook, so that no built-in step saves the server's settings.
+
+use std::path::Path;
+
+use segue_api::{assessment::Usage, cause_code::CauseCode};
+use segue_config::Upgrade;
+use segue_hosts::helper::{Event, Request, Task};
+use segue_store::{
+    failure::{AlignMode, Alignment, MemoryLimit},
+    finding::Finding,
+    upkeep::{Settings, Upkeep},
+};
+
+use crate::environment::host::Host;
+
+pub struct StartConfig<'a> {
+    pub host: &'a dyn Host,
+    pub upgrade: &'a Upgrade,
+    pub upkeep: &'a dyn Upkeep,
+    /// The limit that the server had last.
+    pub last_limit: Option<MemoryLimit>,
+}
+
+impl StartConfig<'_> {
+    /// Finds out whether the running server would evict keys at its next start because of its config. `waiver` accepts that.
+    pub async fn judge_running(&self, waiver: CauseCode) -> Option<Finding> {
+        let file = self.upkeep.config_file().await;
+        let settings = self.upkeep.settings().await.unwrap_or_default();
+        let request = Request::outside_upgrade(Task::AlignConfig(AlignMode::Trial), None);
+        let alignment = self.align(AlignMode::Trial, request, file.as_deref(), &settings).await;
+        self.stricter_limit(&alignment, waiver)
+    }
+
+    /// Aligns the config through the host's helper, which gets the `request`. If there is none, or it can't read the config, the
+    /// sidecar tries `file` itself.
+    pub async fn align(
+        &self,
+        mode: AlignMode,
+        request: Request,
+        file: Option<&Path>,
+        settings: &Settings,
+    ) -> Alignment {
+        let by_helper = self.align_on_host(request).await;
+        by_helper.unwrap_or_else(|| self.upkeep.align_config(mode, file, settings, self.wanted_limit()))
+    }
+
+    async fn align_on_host(&self, request: Request) -> Option<Alignment> {
+        let helper = self.upgrade.host.as_ref()?;
+        let request = Request { memory_limit: self.wanted_limit().cloned(), ..request };
+        let mut found = None;
+        let mut note = |event| {
+            if let Event::Aligned(alignment) = event {
+                found = Some(alignment);
+            }
+        };
+        if let Err(error) = self.host.run_task(helper, request, &mut note).await {
+            tracing::warn!(error, "segue host cannot check the server's config");
+        }
+        found
+    }
+
+    /// Objects to a configured limit that is stricter than the last one, and can't be corrected.
+    pub fn stricter_limit(&self, alignment: &Alignment, waiver: CauseCode) -> Option<Finding> {
+        let Alignment { limit, obstacle, .. } = alignment;
+        let obstacle = obstacle.as_ref().filter(|_| self.may_evict_under(limit))?;
+        self.wanted_limit().filter(|last| limit.is_stricter_than(last))?;
+        let text = format!(
+            "the server may evict keys as it starts with maxmemory {} and {}, because Segue can't correct its config ({obstacle})",
+            limit.bytes, limit.policy
+        );
+        Some(Finding::harm(waiver, text).with_remedy(format!("set {} there", alignment.lines.join(" and "))))
+    }
+
+    /// Returns whether `limit` evicts, and isn't known to be far above the server's data.
+    pub fn may_evict_under(&self, limit: &MemoryLimit) -> bool {
+        let usage_of = |data_bytes| Usage {
+            data_bytes,
+            limit_bytes: Some(limit.bytes),
+            spare_bytes: Some(u64::MAX),
+            ..Usage::default()
+        };
+        let known = self.upkeep.last_known();
+        limit.evicts && !known.is_some_and(|known| usage_of(known.used_bytes).is_far_below_limits())
+    }
+
+    fn wanted_limit(&self) -> Option<&MemoryLimit> {
+        let is_exempt = self.upgrade.ignore_settings.iter().any(|name| name == "maxmemory");
+        self.last_limit.as_ref().filter(|_| !is_exempt)
+    }
+}

@@ -1,0 +1,141 @@
+//! Makes sure that the only copy starts with its newest files and its last memory limit if `set_aside` is a hook. The built-in step
+//! does that itself.
+
+use segue_api::cause_code::CauseCode;
+use segue_hosts::helper::{Task, WARNING};
+use segue_store::{
+    cause::{Cause, StepError},
+    driver::StoreStatus,
+    failure::{AlignMode, Alignment, FileKind, MemoryLimit, Presence},
+    upkeep::Upkeep,
+};
+use segue_upgrade::rollback::{
+    queries::RepairQueries,
+    repairs::{ChosenCopy, CopySource},
+};
+
+use super::{StepContext, StepRun};
+use crate::checks::start_config::StartConfig;
+
+impl StepContext<'_> {
+    /// Returns `None` unless the server has the only copy, and a hook adapts its files.
+    fn upkeep_beside_hook(&self) -> Option<&dyn Upkeep> {
+        self.node.upkeep().filter(|_| self.has_only_copy() && !self.upgrade.hooks.set_aside.is_built_in())
+    }
+
+    fn start_config<'a>(
+        &'a self,
+        upkeep: &'a dyn Upkeep,
+        last_limit: Option<MemoryLimit>,
+    ) -> StartConfig<'a> {
+        StartConfig { host: &*self.node.host, upgrade: &self.upgrade, upkeep, last_limit }
+    }
+
+    /// Refuses to stop a server that [`Self::align_config`] would then refuse to start.
+    pub(super) async fn check_start_config(&self) -> Result<(), StepError> {
+        let Some(upkeep) = self.upkeep_beside_hook().filter(|_| !self.accepts_overflow()) else {
+            return Ok(());
+        };
+        let config = self.start_config(upkeep, polled_limit(upkeep));
+        match config.judge_running(self.memory_code()).await {
+            Some(finding) => Err(self.memory_refusal(&finding.message())),
+            None => Ok(()),
+        }
+    }
+
+    /// Edits the stopped server's config, and fails if its start would still lose data.
+    pub(super) async fn align_config(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let (Some(upkeep), Some(old)) = (self.upkeep_beside_hook(), self.old_store()) else { return Ok(()) };
+        if upkeep.presence().await == Presence::Answers {
+            return Ok(());
+        }
+        let has_failed = old.may_be_outdated;
+        let config =
+            self.start_config(upkeep, if has_failed { polled_limit(upkeep) } else { old.memory_limit });
+        let mode = AlignMode::Edit { newest: self.chosen_files() };
+        let generation = self.node.target_generation(&self.transaction);
+        let request = self.node.host_request(Task::AlignConfig(mode), generation, &self.transaction);
+        let alignment = config.align(mode, request, old.config_file.as_deref(), &old.settings).await;
+
+        self.check_outdated_log(&alignment)?;
+        if let Some(finding) = config.stricter_limit(&alignment, self.memory_code())
+            && !self.accepts_overflow()
+        {
+            return Err(self.memory_refusal(&finding.message()));
+        }
+        run.output.extend(describe(&alignment));
+        // A running server was assessed before its stop.
+        let is_room_unknown = has_failed && self.needs_room_in_place() && !self.had_room_when_last_seen();
+        if is_room_unknown && config.may_evict_under(&alignment.limit) {
+            return Err(self.memory_refusal(&format!(
+                "it is not known whether {} has room for the failed server's data, so it may evict keys with maxmemory {}: set \
+                 maxmemory 0 in its config for this start, and run segue upgrade resume",
+                self.transaction.from, alignment.limit.bytes
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns the files for which a revival has chosen this node's copy, unless the server may as well load the other kind.
+    fn chosen_files(&self) -> Option<FileKind> {
+        let revival = self.transaction.revival_of(&self.node.name).filter(|_| self.is_chosen())?;
+        let ChosenCopy { copy, .. } = revival.chosen.as_ref()?;
+        match copy.source {
+            CopySource::Memory | CopySource::Log if copy.had_log => Some(FileKind::Log),
+            // A log that the sidecar has not seen in use may be a leftover, unless the sidecar has seen nothing at all.
+            CopySource::Log if copy.seen_at_ms.is_none() => Some(FileKind::Log),
+            CopySource::Snapshot if !copy.had_log => Some(FileKind::Snapshot),
+            _ => None,
+        }
+    }
+
+    /// Fails if the server would ignore the chosen snapshot, which its next save would then overwrite.
+    fn check_outdated_log(&self, alignment: &Alignment) -> Result<(), StepError> {
+        let waiver = CauseCode::DATA_MISSING;
+        let ignores_snapshot = self.chosen_files() == Some(FileKind::Snapshot) && alignment.loads_log;
+        let Some(obstacle) = alignment.obstacle.as_ref().filter(|_| ignores_snapshot) else { return Ok(()) };
+        if self.transaction.waives(waiver.clone()) {
+            return Ok(());
+        }
+        let why = format!(
+            "the server may load an outdated append-only file instead of its snapshot, because Segue can't correct its config \
+             ({obstacle}): set appendonly no there, and run segue upgrade resume; or accept that with segue upgrade waive {waiver}"
+        );
+        Err(StepError::fails(waiver, why))
+    }
+
+    /// Fails if the server has ignored the chosen log. Restoring its settings would then overwrite that.
+    pub(super) fn check_chosen_log(&self, own: &StoreStatus) -> Result<(), StepError> {
+        let waiver = CauseCode::DATA_MISSING;
+        let is_log_chosen = self.chosen_files() == Some(FileKind::Log);
+        let Some(upkeep) = self.upkeep_beside_hook().filter(|_| is_log_chosen) else { return Ok(()) };
+        if self.transaction.waives(waiver.clone()) {
+            return Ok(());
+        }
+        if own.loading {
+            return Err(StepError::NotYet(Cause::Loading));
+        }
+        if upkeep.last_known().is_none_or(|known| known.has_current_log || known.log_bytes > 0) {
+            return Ok(());
+        }
+        let why = format!(
+            "the server has ignored its append-only file, which has the newest data: stop it, and turn that file on in its config; \
+             or accept the loss with segue upgrade waive {waiver}"
+        );
+        Err(StepError::fails(waiver, why))
+    }
+}
+
+fn polled_limit(upkeep: &dyn Upkeep) -> Option<MemoryLimit> {
+    upkeep.last_known()?.memory_limit
+}
+
+fn describe(Alignment { lines, obstacle, .. }: &Alignment) -> Option<String> {
+    let listed = lines.join(" and ");
+    match obstacle {
+        _ if lines.is_empty() => None,
+        None => Some(format!("set {listed} in the server's config, so that its start keeps its data")),
+        // The operator's hook may set them in another way, which shows after the start.
+        Some(why) => Some(format!("{WARNING}the server's config may lack {listed}: {why}")),
+    }
+}

@@ -1,0 +1,31 @@
+//! Makes the config preserve the only copy across its next start, where a hook has adapted the server's files.
+
+use anyhow::Result;
+use segue_store::failure::AlignMode;
+
+use super::{Node, server::ServerFiles};
+use crate::files::vital::{self, Vitals};
+
+impl Node<'_> {
+    pub(super) async fn align_config(&self, mode: AlignMode) -> Result<()> {
+        let (server, data, newest) = match mode {
+            AlignMode::Trial => {
+                let running = self.observe().await?;
+                (running.server.clone(), running.data(), None)
+            }
+            AlignMode::Edit { newest } => {
+                let record = self.record().await?;
+                (record.server()?.clone(), record.data, newest)
+            }
+        };
+        let ServerFiles { config, acl } = server.read()?;
+        let vitals =
+            Vitals { dir: &server.dir, data: &data, newest, limit: self.request.memory_limit.as_ref() };
+        let lacking = server.service.account.run(|| Ok(vitals.lacking_in(&config)))?;
+        self.reporter.aligned(vital::align(&config, &lacking, |edited| {
+            let files = ServerFiles { config: edited.clone(), acl };
+            if mode == AlignMode::Trial { server.check_write(files, false) } else { server.write(&files) }
+        }));
+        Ok(())
+    }
+}
