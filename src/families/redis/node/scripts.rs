@@ -23,7 +23,7 @@ use segue_hosts::{
     systemd::systemctl,
 };
 use segue_redis::releases::{self, StoreVersion, settings::lacks_option};
-use segue_store::{driver::ConnectOptions, upkeep::Settings};
+use segue_store::{driver::ConnectOptions, failure::FileKind, upkeep::Settings};
 
 use super::{
     builds::{self, Build},
@@ -38,6 +38,7 @@ use crate::{
         ConfigFiles, DataFiles, Fitted, Refit,
         judge::{Judge, Modules},
         verify_snapshot,
+        vital::{self, Vitals},
     },
     fit::TrialSetup,
     server::effective::{config_command, read_settings},
@@ -210,7 +211,7 @@ fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config:
         command::run(Command::new("cp").args(["-p", "--"]).args([from, to])).map(drop)
     };
     let is_switch = release_of(config).as_deref().unwrap_or(from) != release;
-    let had_log = has_log(&read(config)?);
+    let last = read(config)?;
     if is_switch {
         let acl = read(config)?.path("aclfile");
         for file in [config].into_iter().chain(acl.as_deref()).filter(|file| file.exists()) {
@@ -224,9 +225,8 @@ fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config:
     }
     fs::write(suffixed(config, "release"), format!("{release}\n"))?;
     let mut files = read(config)?;
-    // The backup may predate the append-only file, which has the newest data.
-    if had_log && !files.is_on("appendonly") {
-        files.set_value("appendonly", b"yes");
+    if is_switch && release == from {
+        carry_vitals(&last, &mut files);
     }
     // Until 6.2, users without rules for channels may use all; from 7.0 on, none.
     let has_open_channels =
@@ -238,11 +238,17 @@ fn select_files(release: &str, from: &str, master: Option<StoreAddress>, config:
     write(&files)
 }
 
-/// Returns whether the server is configured to load an append-only file that exists. Without that file, it would start empty.
-fn has_log(files: &ConfigFiles) -> bool {
-    let configured = |name: &str| Some((name.to_owned(), files.value(name)?));
-    let names: Settings = ["appendfilename", "appenddirname"].into_iter().filter_map(configured).collect();
-    files.is_on("appendonly") && files.path("dir").is_some_and(|dir| DataFiles::of(&names).has_log(&dir))
+/// Keeps a `restored` config from loading older files than the `last` one, or from evicting more keys.
+fn carry_vitals(last: &ConfigFiles, restored: &mut ConfigFiles) {
+    let (dir, data, limit) = (&last.dir, &vital::configured_files(last), vital::configured_limit(last));
+    // The last config may have been edited since the server read it, so the files have to bear it out.
+    let newest = if data.appends {
+        Some(FileKind::Log)
+    } else {
+        data.has_fresh_snapshot(dir).then_some(FileKind::Snapshot)
+    };
+    let lacking = Vitals { dir, data, newest, limit: Some(&limit) }.lacking_in(restored);
+    lacking.iter().for_each(|(name, value)| restored.set_value(name, value));
 }
 
 fn fit_sentinel(release: &str, file: &Path) -> Result<()> {
@@ -358,5 +364,22 @@ mod tests {
             select_files("redis-7.0", "redis-7.0", None, &config).unwrap();
             assert_eq!(read(&config).unwrap().is_on("appendonly"), has_log);
         }
+    }
+
+    #[test]
+    fn a_restored_config_keeps_a_raised_limit_and_the_newest_snapshot() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = dir.path().join("redis.conf");
+        let original = "appendonly yes\nmaxmemory 10mb\nmaxmemory-policy allkeys-lru\ntimeout 1\n";
+        fs::write(&config, original).unwrap();
+        select_files("redis-8.0", "redis-7.0", None, &config).unwrap();
+        let changes = "appendonly no\ndbfilename new.rdb\nmaxmemory 1000000000\ntimeout 2\n";
+        fs::write(&config, format!("{original}{changes}")).unwrap();
+        fs::write(dir.path().join("new.rdb"), "REDIS0009").unwrap();
+
+        select_files("redis-7.0", "redis-7.0", None, &config).unwrap();
+        let restored = read(&config).unwrap();
+        let values = ["appendonly", "dbfilename", "maxmemory", "timeout"].map(|name| restored.value(name));
+        assert_eq!(values, ["no", "new.rdb", "1000000000", "1"].map(|value| Some(value.into())));
     }
 }
