@@ -8,6 +8,7 @@ use std::{
 
 use futures_util::future::OptionFuture;
 use segue_base::atomic_file;
+use segue_hosts::helper::WARNING;
 use segue_store::{
     cause::{Cause, StepError},
     driver::StoreStatus,
@@ -27,6 +28,8 @@ use crate::node::change::is_rolling_back;
 pub const FILE: &str = "upgrade-before.json";
 /// The settings without which a replica may be unable to sync.
 const LINK_LOGIN: [&str; 2] = ["masterauth", "masteruser"];
+/// The settings that decide whether a server evicts keys.
+const MEMORY_LIMIT: [&str; 2] = ["maxmemory", "maxmemory-policy"];
 /// The settings that `segue host` writes to a failed server's config, to match its files or the operator's remedy.
 const SETTLED_BY_HOST: [&str; 3] = ["appendonly", "maxmemory", "maxmemory-policy"];
 
@@ -160,6 +163,7 @@ impl StepContext<'_> {
         let is_rollback = self.node.target_generation(&self.transaction) == Generation::Old;
         if is_rollback && old.may_be_outdated {
             old.settings = self.settings_of_failed_server(upkeep, old.settings).await?;
+            self.omit_exceeded_limit(upkeep, &mut old.settings, run).await?;
         }
         let Restored { restored, lost } =
             upkeep.restore(&old.settings, &self.upgrade.ignore_settings).await?;
@@ -194,6 +198,32 @@ impl StepContext<'_> {
             });
         }
         Ok(recorded)
+    }
+
+    /// Keeps the only copy from getting back a limit that its data exceeds with the old release. Nothing has assessed that for a failed
+    /// server whose config has a higher limit.
+    async fn omit_exceeded_limit(
+        &self,
+        upkeep: &dyn Upkeep,
+        settings: &mut Settings,
+        run: &mut StepRun<'_>,
+    ) -> Result<(), StepError> {
+        let last_bytes =
+            settings.get("maxmemory").and_then(|bytes| str::from_utf8(bytes).ok()?.parse::<u64>().ok());
+        let is_at_risk = self.has_only_copy() && !self.accepts_overflow();
+        let Some(last_bytes) = last_bytes.filter(|bytes| *bytes > 0 && is_at_risk) else { return Ok(()) };
+        let usage = upkeep.usage(None).await?;
+        let is_in_force = usage.evicts && usage.limit_bytes == Some(last_bytes);
+        if usage.used_bytes() > last_bytes && !is_in_force {
+            settings.retain(|name, _| !MEMORY_LIMIT.contains(&&**name));
+            run.output.push(format!(
+                "{WARNING}the server keeps the memory limit of its config, because it uses {} bytes, more than its last maxmemory of \
+                 {last_bytes}: set a limit that suits {}",
+                usage.used_bytes(),
+                self.transaction.from
+            ));
+        }
+        Ok(())
     }
 
     /// Records that the server goes on running, so that the operator may change its settings.

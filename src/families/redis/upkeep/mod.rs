@@ -39,7 +39,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     RedisDriver, assess,
     connection::{Connection, StoreError, connect, not_yet, pool, reply::ReplyKind},
-    files::{ConfigFiles, DataFiles, bytes_of, config_rewrite, path_of, role_file, written_bytes},
+    files::{ConfigFiles, DataFiles, Word, bytes_of, config_rewrite, path_of, role_file, written_bytes},
     info::Info,
     node::log_tail,
     only_copy::{arrival, kept},
@@ -156,13 +156,14 @@ impl Upkeep for RedisDriver {
     }
 
     async fn restore(&self, before: &Settings, ignored: &[String]) -> Result<Restored, DriverError> {
-        let changed = differences(before, &self.settings().await?, ignored);
+        let present = self.settings().await?;
+        let changed = differences(before, &present, ignored);
         if changed.is_empty() {
             return Ok(Restored::default());
         }
         let options = self.directory.own_options().await?;
         let mut own = connect(&options).await?;
-        for (name, value) in &changed {
+        for (name, value) in in_safe_order(&changed, &present) {
             // A server that is barred from promotion stays so, and gets this value when that ends.
             if self.unsaved().before_bar.is_some_and(|(barred, _)| barred == *name) {
                 self.change_unsaved(|unsaved| unsaved.before_bar = Some((name.clone(), value.clone())))?;
@@ -408,6 +409,17 @@ impl Upkeep for RedisDriver {
     }
 }
 
+/// Orders the `changed` settings so that the server never has a lower `maxmemory` together with its `present` eviction policy, under
+/// which it would evict at once. A higher one precedes the policy for the same reason.
+fn in_safe_order<'a>(changed: &'a Settings, present: &Settings) -> Vec<(&'a String, &'a Word)> {
+    let limit = |settings: &Settings| bytes_of(settings.get("maxmemory")?).filter(|bytes| *bytes > 0);
+    let is_lowered = limit(changed).is_some_and(|bytes| limit(present).is_none_or(|present| bytes < present));
+    let last = if is_lowered { "maxmemory" } else { "maxmemory-policy" };
+    let mut ordered = Vec::from_iter(changed);
+    ordered.sort_by_key(|(name, _)| *name == last);
+    ordered
+}
+
 /// Updates config files to match the running server's role. Also restores the settings that an upgrade changes
 /// temporarily, because Sentinel may have saved those, and saves a raised `maxmemory`.
 /// With `has_login`, `masteruser` and `masterauth` are written too.
@@ -498,5 +510,18 @@ mod tests {
         assert_eq!(size("", 100, 4000), 1000);
         assert_eq!(size(&format!("maxmemory:{}", 120 * MIB), 100, 4000), 10);
         assert_eq!(size("redis_version:6.2.14", 100, 4000), 256);
+    }
+
+    #[test]
+    fn the_eviction_policy_is_restored_before_a_lower_limit_and_after_a_higher_one() {
+        let settings = |bytes: &str| {
+            Settings::from([
+                ("maxmemory".to_owned(), bytes.into()),
+                ("maxmemory-policy".to_owned(), Vec::new()),
+            ])
+        };
+        let first = |present, restored| in_safe_order(&settings(restored), &settings(present))[0].0.clone();
+        assert_eq!([first("0", "5"), first("9", "5")], ["maxmemory-policy"; 2]);
+        assert_eq!([first("5", "9"), first("5", "0")], ["maxmemory"; 2]);
     }
 }
