@@ -139,6 +139,9 @@ fn of_content(
 
 fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
     let mut reasons: Vec<_> = repairs.revived.values().filter_map(of_revived).collect();
+    reasons.extend(repairs.evicted_keys.iter().map(|(node, keys)| {
+        (DataLoss::Lost, format!("{node} evicted at least {keys} keys when it restarted"))
+    }));
     if !repairs.restarted_masters.is_empty() {
         let masters = names(&repairs.restarted_masters);
         reasons.push((

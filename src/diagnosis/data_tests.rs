@@ -50,6 +50,12 @@ fn a_result_without_a_loss_says_which_writes_it_covers() {
 }
 
 #[test]
+fn keys_that_a_restart_has_evicted_are_lost() {
+    let repairs = Repairs { evicted_keys: [("n1".into(), 7)].into(), ..Repairs::default() };
+    assert_eq!(last_line(&repairs), "Data was lost: n1 evicted at least 7 keys when it restarted.");
+}
+
+#[test]
 fn a_failed_start_casts_doubt_unless_the_log_shows_that_the_server_never_served() {
     let mut repairs = Repairs { failed_starts: ["n1".into()].into(), ..Repairs::default() };
     assert!(last_line(&repairs).starts_with("Nothing was lost."));

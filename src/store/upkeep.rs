@@ -146,16 +146,16 @@ pub trait Upkeep: FailureControl + HealthControl {
     /// The sidecar has no access to the files.
     fn keep_files(&self, settings: &Settings, earlier: &[PathBuf]) -> io::Result<Option<PathBuf>>;
 
-    /// Compares the local server's keys with those from `before` its restart. Returns `None` if they have all arrived, or if there is no count.
-    /// Fails with [`DriverError::NotYet`] while the server is loading.
-    async fn shortfall(&self, before: Option<&KeyCount>) -> Result<Option<Shortfall>, DriverError>;
+    /// Compares the local server's keys with those from `before` its restart, if there is a count. Fails with [`DriverError::NotYet`]
+    /// while the server is loading.
+    async fn arrival(&self, before: Option<&KeyCount>) -> Result<Arrival, DriverError>;
 
     /// Judges whether the local server would load all of its data whenever it restarts with a release. `None` selects its present one.
     async fn check_restarts(&self, release: Option<&Release>) -> Result<Option<Finding>, DriverError>;
 }
 
 /// The keys that a server's files must have once it has stopped.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyCount {
     /// The run ID of the server process.
     pub run: String,
@@ -163,6 +163,17 @@ pub struct KeyCount {
     pub keys: u64,
     /// The keys that can't expire.
     pub lasting_keys: u64,
+    /// How many keys the next process may evict as a matter of course, because the server is a full cache.
+    #[serde(default)]
+    pub evictable_keys: u64,
+}
+
+/// What has become of a server's keys in its restart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Arrival {
+    pub shortfall: Option<Shortfall>,
+    /// The keys that it has loaded and then evicted, unless those are within [`KeyCount::evictable_keys`].
+    pub evicted_keys: u64,
 }
 
 /// Keys that a server had before its restart, and lacks now.

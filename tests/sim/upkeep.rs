@@ -21,7 +21,7 @@ use segue_store::{
     dataset::Dataset,
     driver::Survey,
     finding::{Finding, Severity},
-    upkeep::{Activity, KeyCount, Restart, Restored, Roles, Settings, Shortfall, Tolerance, Upkeep},
+    upkeep::{Activity, Arrival, KeyCount, Restart, Restored, Roles, Settings, Tolerance, Upkeep},
 };
 
 use crate::{
@@ -253,8 +253,8 @@ impl Upkeep for Handle {
         Ok(None)
     }
 
-    async fn shortfall(&self, _: Option<&KeyCount>) -> Result<Option<Shortfall>, DriverError> {
-        Ok(None)
+    async fn arrival(&self, _: Option<&KeyCount>) -> Result<Arrival, DriverError> {
+        Ok(Arrival::default())
     }
 
     async fn check_restarts(&self, _: Option<&Release>) -> Result<Option<Finding>, DriverError> {

@@ -10,13 +10,17 @@ use segue_base::atomic_file;
 use segue_hosts::helper::WARNING;
 use segue_store::{
     cause::StepError,
-    upkeep::{KeyCount, Shortfall, Upkeep},
+    upkeep::{Arrival, KeyCount, Shortfall, Upkeep},
 };
-use segue_upgrade::rollback::repairs::{CopySource, DataCopy};
+use segue_upgrade::rollback::{
+    outages::ServerReport,
+    queries::RepairQueries,
+    repairs::{CopySource, DataCopy},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{StepContext, StepRun};
-use crate::node::change::accepts_losses;
+use crate::{failures, node::change::accepts_losses};
 
 /// The file in the state directory that exists from such a stop until the verdict on the next start.
 const FILE: &str = "upgrade-load.json";
@@ -35,6 +39,9 @@ struct Load {
     /// The directories with the files from each stop, oldest first.
     kept: Vec<PathBuf>,
     shortfall: Option<Shortfall>,
+    /// The keys that its starts were seen to evict.
+    #[serde(default)]
+    evicted_keys: u64,
 }
 
 impl Load {
@@ -51,6 +58,10 @@ impl Load {
                 "the server has {missing_keys} fewer keys than before its restart, and it is not known whether clients have deleted them"
             )
         };
+        self.with_kept_files(&fact)
+    }
+
+    fn with_kept_files(&self, fact: &str) -> String {
         let dirs: Vec<_> = self.kept.iter().map(|dir| dir.display().to_string()).collect();
         if dirs.is_empty() {
             format!("{fact}; Segue could not keep its earlier files, so copy its data directory now")
@@ -69,7 +80,7 @@ fn least_keys(copy: &DataCopy) -> Option<KeyCount> {
     };
     let lasting_keys = polled_keys.saturating_sub(copy.expiring_keys.unwrap_or_default());
     let keys = (lasting_keys / 2).saturating_sub(UNSEEN_DELETIONS_MAX);
-    Some(KeyCount { run: String::new(), keys, lasting_keys: keys })
+    Some(KeyCount { keys, lasting_keys: keys, ..KeyCount::default() })
 }
 
 impl StepContext<'_> {
@@ -103,12 +114,19 @@ impl StepContext<'_> {
         }
     }
 
+    /// Has the next start of the only copy checked for evictions, even if its keys couldn't be counted.
+    pub(super) fn expect_load(&self) {
+        if self.has_only_copy() && self.load().is_none_or(|load| load.count.is_none()) {
+            self.change_load(|load| load.count = Some(KeyCount::default()));
+        }
+    }
+
     pub(super) fn record_kept(&self, dir: PathBuf) {
         self.change_load(|load| load.kept.push(dir));
     }
 
     pub(super) fn doubts_load(&self) -> bool {
-        self.load().is_some_and(|load| load.shortfall.is_some())
+        self.load().is_some_and(|load| load.shortfall.is_some() || load.evicted_keys > 0)
     }
 
     /// Returns whether the host's helper keeps and deletes the earlier files, which it does if it has a step before they change.
@@ -131,9 +149,10 @@ impl StepContext<'_> {
     /// Waits until the server has loaded its files, and compares its keys with those from its stop.
     pub(super) async fn compare_keys(&self) -> Result<(), StepError> {
         let (Some(load), Some(upkeep)) = (self.load(), self.node.upkeep()) else { return Ok(()) };
-        let found = upkeep.shortfall(load.count.as_ref()).await?;
+        let Arrival { shortfall: found, evicted_keys } = upkeep.arrival(load.count.as_ref()).await?;
         self.change_load(|load| {
             load.count = None;
+            load.evicted_keys = load.evicted_keys.saturating_add(evicted_keys);
             load.shortfall = load.shortfall.filter(|earlier| earlier.is_certain).or(found).or(load.shortfall);
         });
         Ok(())
@@ -142,6 +161,22 @@ impl StepContext<'_> {
     /// Uses up the count of a stop that the server has survived, or after which something else has started it.
     pub(super) async fn settle_count(&self) {
         let _applies_to_the_next_start = self.compare_keys().await;
+    }
+
+    /// Records evictions in the agreed state, so that no rollback claims to have lost nothing.
+    pub(super) async fn report_evictions(&self) -> Result<(), StepError> {
+        let Self { node, mesh, transaction, .. } = self;
+        let evicted_keys = self.load().map_or(0, |load| load.evicted_keys);
+        let is_due = evicted_keys > 0 && transaction.repairs().is_some();
+        if is_due
+            && !failures::report_server(node, mesh, transaction, ServerReport::Evicted(evicted_keys)).await
+        {
+            return Err(StepError::waits(
+                CauseCode::AWAITING_MESH,
+                "the other sidecars don't know of the evicted keys yet",
+            ));
+        }
+        Ok(())
     }
 
     /// Fails if keys are missing. The earlier files are deleted only if nothing suggests that.
@@ -158,6 +193,11 @@ impl StepContext<'_> {
                 return Err(StepError::fails(waiver, why));
             }
             Some(shortfall) => run.output.push(format!("{WARNING}{}", load.describe(shortfall))),
+            None if load.evicted_keys > 0 => {
+                let fact =
+                    format!("the server has evicted at least {} keys since its start", load.evicted_keys);
+                run.output.push(format!("{WARNING}{}", load.with_kept_files(&fact)));
+            }
             None if self.helper_keeps_files() => {}
             None => {
                 for dir in &load.kept {

@@ -55,6 +55,7 @@ impl StepContext<'_> {
         if !run.hook_done {
             self.clear_start(run).await?;
             self.align_config(run).await?;
+            self.expect_load();
         }
         let started = self.run_once(&self.upgrade.hooks.start, run).await;
         if matches!(started, Err(StepError::Failed(_))) {
@@ -70,6 +71,7 @@ impl StepContext<'_> {
         self.bar_promotion(&own, run).await;
         self.check_chosen_log(&own)?;
         self.compare_keys().await?;
+        self.report_evictions().await?;
         self.settle_host(run).await?;
         self.conclude_load(run)?;
         self.check_replica(&own).await?;

@@ -31,6 +31,8 @@ pub enum ServerReport {
     UnconfirmedStart,
     /// A step has failed to start the master.
     FailedStart,
+    /// The master has evicted at least this many keys right after it has started from the only copy.
+    Evicted(u64),
     /// The server has restarted while its sidecar was down or frozen.
     RestartedUnwatched,
     /// The replica is refused a sync from this master, which has restarted without most of its keys, or no longer is if this is
@@ -98,6 +100,10 @@ impl Transaction {
             ServerReport::RestartedUnwatched => drop(repairs.unwatched.insert(node)),
             ServerReport::UnconfirmedStart => drop(repairs.unconfirmed_starts.insert(node)),
             ServerReport::FailedStart => drop(repairs.failed_starts.insert(node)),
+            ServerReport::Evicted(keys) => {
+                let known = repairs.evicted_keys.entry(node).or_default();
+                *known = keys.max(*known);
+            }
             ServerReport::MissedPromotion => drop(repairs.second_masters.insert(node)),
             ServerReport::Checked { closing_at_ms, has_watched } => {
                 if let Some(closing) =

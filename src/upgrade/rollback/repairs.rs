@@ -53,6 +53,9 @@ pub struct Repairs {
     /// The masters that a step has failed to start at least once.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub failed_starts: BTreeSet<PeerName>,
+    /// The masters that have evicted keys right after a start from the only copy, each with the least number.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub evicted_keys: BTreeMap<PeerName, u64>,
     /// The replicas that are refused a sync, each with its master, which has restarted without most of their keys.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub withheld: BTreeMap<PeerName, PeerName>,

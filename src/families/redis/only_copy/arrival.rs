@@ -1,12 +1,14 @@
 //! Counts a server's keys before its restart, and compares them afterwards.
 //!
 //! Clients may write as soon as the server has loaded. From 7.0 on, it reports how many keys a snapshot had, which they can't
-//! affect. Otherwise, each write since the start excuses one missing key, and so does each eviction.
+//! affect. Otherwise, each write since the start excuses one missing key. Evicted keys have arrived, and are reported separately.
 
 use redis::Value;
-use segue_store::upkeep::{KeyCount, Shortfall};
+use segue_api::assessment::MARGIN_PERCENT;
+use segue_store::upkeep::{Arrival, KeyCount, Shortfall};
 
 use crate::{
+    assess,
     connection::{Connection, StoreError},
     info::Info,
 };
@@ -19,10 +21,12 @@ pub fn count(info: &Info, late_writes: u64) -> KeyCount {
     // A hash disappears with its last field, and isn't reported as expired.
     let uncertain = info.keys_with_expiring_fields().saturating_add(late_writes);
     let keys = info.keys().saturating_sub(uncertain);
+    let evictable_percent = if assess::usage(info).is_full { MARGIN_PERCENT } else { 0 };
     KeyCount {
         run: info.get("run_id").unwrap_or_default().to_owned(),
         keys,
         lasting_keys: keys.saturating_sub(info.expiring_keys()),
+        evictable_keys: keys.saturating_mul(evictable_percent) / 100,
     }
 }
 
@@ -32,17 +36,21 @@ pub fn late_writes(info: &Info) -> u64 {
 }
 
 /// Compares the keys in `info` with those from `before` the restart.
-pub async fn compare(
-    server: &mut Connection,
-    info: &Info,
-    before: &KeyCount,
-) -> Result<Option<Shortfall>, StoreError> {
-    match judge_counters(info, before) {
-        Counters::Complete => Ok(None),
-        Counters::Short(missing_keys) => Ok(Some(Shortfall { missing_keys, is_certain: true })),
+pub async fn compare(server: &mut Connection, info: &Info, before: &KeyCount) -> Result<Arrival, StoreError> {
+    let shortfall = match judge_counters(info, before) {
+        Counters::Complete => None,
+        Counters::Short(missing_keys) => Some(Shortfall { missing_keys, is_certain: true }),
         // Queried after the keys, so that no write is overlooked.
-        Counters::Fewer(missing_keys) => Ok(Writes::of(server).await?.judge(missing_keys)),
-    }
+        Counters::Fewer(missing_keys) => Writes::of(server).await?.judge(missing_keys),
+    };
+    Ok(Arrival { shortfall, evicted_keys: evictions(info, before) })
+}
+
+/// Returns [`Arrival::evicted_keys`].
+fn evictions(info: &Info, before: &KeyCount) -> u64 {
+    let evicted_keys = info.number("evicted_keys");
+    let has_restarted = info.get("run_id") != Some(&before.run);
+    if has_restarted && evicted_keys > before.evictable_keys { evicted_keys } else { 0 }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -133,6 +141,19 @@ mod tests {
         ] {
             assert_eq!(judge_counters(&after.to_owned().into(), &before), expected, "{after}");
         }
+    }
+
+    #[test]
+    fn evictions_count_unless_a_full_cache_stays_within_the_margin() {
+        const FULL: &str = "maxmemory:100\nused_memory:100\nevicted_keys:1";
+        let evicted = |before: &str, after: &str| {
+            let before = count(&format!("run_id:a\nrole:master\ndb0:keys=100,expires=0\n{before}").into(), 0);
+            evictions(&after.to_owned().into(), &before)
+        };
+        assert_eq!(evicted("", "evicted_keys:1"), 1);
+        assert_eq!(evicted("", "run_id:a\nevicted_keys:1"), 0, "it has not restarted");
+        assert_eq!(evicted(FULL, &format!("evicted_keys:{MARGIN_PERCENT}")), 0);
+        assert_eq!(evicted(FULL, &format!("evicted_keys:{}", MARGIN_PERCENT + 1)), MARGIN_PERCENT + 1);
     }
 
     #[test]

@@ -32,7 +32,7 @@ use segue_store::{
     driver::{ConnectOptions, DriverError},
     finding::Finding,
     switchover::parking_address,
-    upkeep::{Activity, KeyCount, Restart, Restored, Roles, Settings, Shortfall, Tolerance, Upkeep, Work},
+    upkeep::{Activity, Arrival, KeyCount, Restart, Restored, Roles, Settings, Tolerance, Upkeep, Work},
 };
 use serde::{Deserialize, Serialize};
 
@@ -390,7 +390,7 @@ impl Upkeep for RedisDriver {
         kept::link(path_of(dir), &DataFiles::of(settings), earlier)
     }
 
-    async fn shortfall(&self, before: Option<&KeyCount>) -> Result<Option<Shortfall>, DriverError> {
+    async fn arrival(&self, before: Option<&KeyCount>) -> Result<Arrival, DriverError> {
         let options = self.directory.own_options().await?;
         let mut own = connect(&options).await?;
         let info = own.info().await.map_err(not_yet(&options))?;
@@ -399,7 +399,7 @@ impl Upkeep for RedisDriver {
                 Err(DriverError::NotYet("the server is loading its data".to_owned()))
             }
             Some(before) => arrival::compare(&mut own, &info, before).await.map_err(not_yet(&options)),
-            None => Ok(None),
+            None => Ok(Arrival::default()),
         }
     }
 
