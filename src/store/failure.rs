@@ -101,15 +101,30 @@ pub struct MemoryLimit {
     /// 0 if there is no limit.
     pub bytes: u64,
     pub policy: String,
-    /// Whether there is a limit, at which the server evicts keys instead of refusing writes.
-    pub evicts: bool,
+    pub eviction: Eviction,
+}
+
+/// The keys that a server may evict, ordered from the fewest.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Eviction {
+    /// It has no limit, or refuses writes instead.
+    #[default]
+    None,
+    Expiring,
+    Any,
 }
 
 impl MemoryLimit {
+    #[must_use]
+    pub fn evicts(&self) -> bool {
+        self.eviction != Eviction::None
+    }
+
     /// Returns whether this limit could evict keys that the `other` one keeps.
     #[must_use]
     pub fn is_stricter_than(&self, other: &Self) -> bool {
-        self.evicts && (!other.evicts || self.bytes < other.bytes || self.policy != other.policy)
+        self.eviction > other.eviction || self.evicts() && self.bytes < other.bytes
     }
 }
 

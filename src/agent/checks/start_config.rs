@@ -80,7 +80,7 @@ impl StartConfig<'_> {
             ..Usage::default()
         };
         let known = self.upkeep.last_known();
-        limit.evicts && !known.is_some_and(|known| usage_of(known.used_bytes).is_far_below_limits())
+        limit.evicts() && !known.is_some_and(|known| usage_of(known.used_bytes).is_far_below_limits())
     }
 
     fn wanted_limit(&self) -> Option<&MemoryLimit> {

@@ -6,7 +6,7 @@ use std::{os::unix::ffi::OsStrExt, path::Path};
 
 use anyhow::Result;
 use segue_store::{
-    failure::{Alignment, FileKind, MemoryLimit},
+    failure::{Alignment, Eviction, FileKind, MemoryLimit},
     upkeep::Settings,
 };
 
@@ -83,7 +83,13 @@ pub fn configured_limit(config: &ConfigFiles) -> MemoryLimit {
 
 pub fn memory_limit(bytes: u64, policy: &str) -> MemoryLimit {
     let policy = policy.to_ascii_lowercase();
-    MemoryLimit { bytes, evicts: bytes > 0 && policy != NO_EVICTION, policy }
+    let eviction = match &*policy {
+        _ if bytes == 0 => Eviction::None,
+        NO_EVICTION => Eviction::None,
+        policy if policy.starts_with("volatile") => Eviction::Expiring,
+        _ => Eviction::Any,
+    };
+    MemoryLimit { bytes, policy, eviction }
 }
 
 /// Returns the settings that give `config` the last limit, or leave it a higher one.
@@ -92,8 +98,10 @@ pub fn lacking_limit(config: &ConfigFiles, last: &MemoryLimit) -> Settings {
     if !has_room(config.value("maxmemory").and_then(|value| bytes_of(&value)), last.bytes) {
         lacking.insert("maxmemory".to_owned(), last.bytes.to_string().into());
     }
-    if configured_limit(config).policy != last.policy {
-        lacking.insert("maxmemory-policy".to_owned(), last.policy.clone().into());
+    // Releases before Redis 8.6 don't start with a policy that evicts the least recently modified keys.
+    let portable_policy = last.policy.replace("-lrm", "-lru");
+    if ![&last.policy, &portable_policy].contains(&&configured_limit(config).policy) {
+        lacking.insert("maxmemory-policy".to_owned(), portable_policy.into());
     }
     lacking
 }
@@ -140,7 +148,8 @@ mod tests {
             (CACHE, (1025, "allkeys-lru"), &["maxmemory 1025"][..]),
             (CACHE, (0, "allkeys-lru"), &["maxmemory 0"]),
             (CACHE, (1024, "noeviction"), &["maxmemory-policy noeviction"]),
-            (CACHE, (1024, "allkeys-lru"), &[]),
+            (CACHE, (1024, "volatile-lrm"), &["maxmemory-policy volatile-lru"]),
+            (CACHE, (1024, "allkeys-lfu"), &[]),
             ("maxmemory 1kb\n", (2048, "allkeys-lru"), &[]),
             ("maxmemory-policy allkeys-lru\n", (2048, "noeviction"), &[]),
         ] {
