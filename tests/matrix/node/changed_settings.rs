@@ -6,7 +6,7 @@ use super::*;
 
 const RELEASES: [&str; 2] = ["redis-7.0", "redis-8.0"];
 /// Long enough for each sidecar to poll its server twice, and for files to differ in age.
-const POLLS_TIME: Duration = Duration::from_secs(3);
+pub(super) const POLLS_TIME: Duration = Duration::from_secs(3);
 
 /// Runs `changes` on every upgraded server, writes, runs `last` there too, and crashes them. Checks that the write outlasts the
 /// rollback and a later restart.

@@ -4,6 +4,7 @@
 mod assessment;
 mod broken_build;
 mod changed_settings;
+mod hooked_start;
 mod loaded;
 mod only_copy;
 mod outside;

@@ -1,0 +1,178 @@
+//! Tests that the only copy starts with its last memory limit and its newest files if hooks adapt those, and that evictions are reported.
+
+use std::thread::sleep;
+
+use segue_lab::child::write_script;
+
+use super::{changed_settings::POLLS_TIME, *};
+
+const OLD: &str = "redis-7.0";
+const NEW: &str = "redis-8.0";
+const CACHE: &str = "appendonly yes\nmaxmemory 10mb\nmaxmemory-policy allkeys-lru\n";
+const KEYS: usize = 40;
+const VALUE_BYTES: usize = 500_000;
+const ROLLBACK: &str = "upgrade rollback --wait --timeout 3m";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Hooks {
+    /// `[upgrade.host]` does all other steps.
+    SetAside,
+    /// The sample hooks do every step, and the one that starts the server restores its old config.
+    All,
+}
+
+fn deploy(config: &str, hooks: Hooks) -> Result<Site> {
+    let mut site = site(&[OLD, NEW], 1, config)?;
+    site.start(OLD, &[])?;
+    let (dir, file, program) = (site.nodes[0].dir.clone(), site.nodes[0].file(), site.program());
+    let (dir, file) = (dir.display(), file.display());
+    let [process, set_aside, select_files] = ["store-process.sh", "set-aside.sh", "start-store.sh"]
+        .map(|name| workspace().join("config/hooks").join(name).display().to_string());
+    let mut lines = vec![format!("set_aside={set_aside} {{data}} {{release}} {dir}")];
+    if hooks == Hooks::All {
+        let start = format!("{process} start {{release}} {program} {file} {dir} {{store_port}}");
+        lines.extend([
+            format!("stop={process} stop {{store_port}}"),
+            format!("install={process} install {{release}} {program}"),
+            "check_start=true".to_owned(),
+            format!(
+                "start={select_files} {{release}} {{from}} {{master_host}} {{master_port}} {file} {start}"
+            ),
+        ]);
+    }
+    let options: Vec<_> = lines.iter().flat_map(|hook| ["--hook", hook]).collect();
+    site.init(&options, "restart_master_within = \"60s\"")?;
+    if hooks == Hooks::All {
+        site.reconfigure(without_helper)?;
+    }
+    Ok(site)
+}
+
+fn without_helper(config: &str) -> String {
+    let mut tables: toml::Table = config.parse().unwrap();
+    tables["upgrade"].as_table_mut().unwrap().remove("host");
+    tables.to_string()
+}
+
+/// Sets `maxmemory` at run time, and stores twice what [`CACHE`] allows.
+fn outgrow_config(server: &Node, limit: &str) -> Result<()> {
+    server.ask::<()>(&format!("CONFIG SET maxmemory {limit}"))?;
+    let value = "x".repeat(VALUE_BYTES);
+    (0..KEYS).try_for_each(|number| server.ask::<()>(&format!("SET large-{number} {value}")))?;
+    sleep(POLLS_TIME);
+    Ok(())
+}
+
+fn keys(server: &Node) -> Result<usize> {
+    Ok(server.ask::<Vec<String>>("KEYS large-*")?.len())
+}
+
+#[test]
+fn a_limit_that_was_raised_at_run_time_applies_from_the_start() -> Result<()> {
+    for (hooks, crashes) in [(Hooks::SetAside, true), (Hooks::All, true), (Hooks::All, false)] {
+        let site = deploy(CACHE, hooks)?;
+        let server = &site.nodes[0];
+        site.upgrade("start --to redis-8.0 --waive memory")?;
+        outgrow_config(server, "4gb")?;
+        if crashes {
+            server.crash()?;
+        }
+        let said = site.segue(0, ROLLBACK)?;
+        assert_all_run(&site, OLD)?;
+        ensure!(keys(server)? == KEYS && said.contains("Nothing was lost"), "{hooks:?}, {crashes}: {said}");
+    }
+    Ok(())
+}
+
+#[test]
+fn an_upgrade_keeps_an_unsaved_limit_too() -> Result<()> {
+    for hooks in [Hooks::SetAside, Hooks::All] {
+        let site = deploy(CACHE, hooks)?;
+        outgrow_config(&site.nodes[0], "0")?;
+        site.upgrade("start --to redis-8.0")?;
+        assert_eq!(keys(&site.nodes[0])?, KEYS, "{hooks:?}");
+        site.upgrade("rollback")?;
+        assert_eq!(keys(&site.nodes[0])?, KEYS, "{hooks:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_config_that_the_sidecar_cannot_correct_is_refused_before_the_stop() -> Result<()> {
+    let site = deploy(CACHE, Hooks::All)?;
+    let server = &site.nodes[0];
+    site.upgrade("start --to redis-8.0 --waive memory")?;
+    outgrow_config(server, "0")?;
+    // Permissions wouldn't keep root from reading it.
+    let hidden = server.dir.join("hidden.conf");
+    fs::rename(server.file(), &hidden)?;
+    assert_fails_with(site.segue(0, ROLLBACK), &["set maxmemory 0 there", "--waive rollback-memory"])?;
+    assert_all_run(&site, NEW)?;
+
+    fs::rename(&hidden, server.file())?;
+    site.segue(0, ROLLBACK)?;
+    assert_all_run(&site, OLD)?;
+    assert_eq!(keys(server)?, KEYS);
+    Ok(())
+}
+
+#[test]
+fn a_crashed_server_that_may_not_fit_stays_down_until_its_limit_is_lifted() -> Result<()> {
+    let mut site = deploy(CACHE, Hooks::All)?;
+    site.upgrade("start --to redis-8.0 --waive memory")?;
+    outgrow_config(&site.nodes[0], "4gb")?;
+    site.nodes[0].crash()?;
+    site.sidecars.clear();
+    site.start_sidecar(0)?;
+    wait_for(SYNC_TIME_MAX, || Ok(site.status().ok()))?.context("the sidecar doesn't start")?;
+
+    let server = &site.nodes[0];
+    assert_fails_with(site.segue(0, ROLLBACK), &["set maxmemory 0", "--waive rollback-memory"])?;
+    ensure!(server.connect().is_err(), "the server has been started");
+    server.configure("maxmemory 0\n")?;
+    site.segue(0, "upgrade resume --wait --timeout 3m")?;
+    assert_all_run(&site, OLD)?;
+    assert_eq!(keys(server)?, KEYS);
+    Ok(())
+}
+
+#[test]
+fn evictions_under_a_limit_on_the_command_line_are_reported_as_a_loss() -> Result<()> {
+    let site = deploy(CACHE, Hooks::All)?;
+    let server = &site.nodes[0];
+    site.upgrade("start --to redis-8.0 --waive memory")?;
+    outgrow_config(server, "0")?;
+    let old = Store::want(OLD)?;
+    let wrapper = site.root().join(old.name()).join("server");
+    let script = format!(
+        "#!/bin/sh\n[ \"$2\" = --daemonize ] && set -- \"$@\" --maxmemory 10mb\nexec {:?} \"$@\"\n",
+        old.server
+    );
+    write_script(&wrapper, &script)?;
+
+    let said = site.segue(0, ROLLBACK)?;
+    ensure!(keys(server)? < KEYS && said.contains("Data was lost: n1 evicted at least"), "{said}");
+    ensure!(server.dir.join("before-restart-1").exists(), "the earlier files are gone: {said}");
+    Ok(())
+}
+
+#[test]
+fn a_log_that_was_turned_off_does_not_hide_a_newer_snapshot() -> Result<()> {
+    for hooks in [Hooks::SetAside, Hooks::All] {
+        let site = deploy("appendonly yes\n", hooks)?;
+        let server = &site.nodes[0];
+        site.upgrade("start --to redis-8.0")?;
+        ["SET kept old", "CONFIG SET appendonly no"]
+            .iter()
+            .try_for_each(|command| server.ask::<()>(command))?;
+        sleep(POLLS_TIME);
+        ["SET kept new", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
+        server.crash()?;
+        let said = site.segue(0, ROLLBACK)?;
+        ensure!(
+            server.ask::<String>("GET kept")? == "new" && said.contains("the snapshot"),
+            "{hooks:?}: {said}"
+        );
+    }
+    Ok(())
+}
