@@ -50,8 +50,8 @@ impl StepContext<'_> {
             return Ok(());
         }
         let has_failed = old.may_be_outdated;
-        let config =
-            self.start_config(upkeep, if has_failed { polled_limit(upkeep) } else { old.memory_limit });
+        let last_limit = old.memory_limit.filter(|_| !has_failed).or_else(|| polled_limit(upkeep));
+        let config = self.start_config(upkeep, last_limit);
         let mode = AlignMode::Edit { newest: self.chosen_files() };
         let generation = self.node.target_generation(&self.transaction);
         let request = self.node.host_request(Task::AlignConfig(mode), generation, &self.transaction);
