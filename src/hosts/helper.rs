@@ -20,7 +20,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_api::assessment::Reading;
 use segue_config::host::Host;
 use segue_store::{
-    failure::{AlignMode, Alignment, MemoryLimit, StoredData},
+    failure::{AlignMode, Alignment, MemoryLimit, PolledFiles, StoredData},
     health::LoggedEnd,
     upkeep::{Activity, KeyCount},
 };
@@ -93,9 +93,9 @@ pub struct Request {
     /// Whether no failover manager may promote the server that is started, because its data may be outdated.
     #[serde(default)]
     pub bars_promotion: bool,
-    /// Whether the server was using an append-only file when the sidecar last saw it, if that is known.
+    /// The files that the server was using when the sidecar last saw it.
     #[serde(default)]
-    pub used_log: Option<bool>,
+    pub polled: PolledFiles,
     /// The limit that it had then.
     #[serde(default)]
     pub memory_limit: Option<MemoryLimit>,
@@ -199,7 +199,7 @@ impl Request {
             waives_access: false,
             doubts_load: false,
             bars_promotion: false,
-            used_log: None,
+            polled: PolledFiles { used_log: None, snapshot: None, at: None },
             memory_limit: None,
         }
     }

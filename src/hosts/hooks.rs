@@ -18,6 +18,8 @@ use segue_store::{cause::Cause, config_file, upkeep::Adapter};
 pub const MASTER_MOVED: &str = "master-moved";
 /// The variable that gives a hook the server's address. The sample hooks need it, because their arguments have only the port.
 pub const STORE_VARIABLE: &str = "SEGUE_HOOK_STORE";
+/// The variable that gives the sample `set_aside` hook the file name of the only copy's snapshot.
+pub const SNAPSHOT_VARIABLE: &str = "SEGUE_HOOK_SNAPSHOT";
 /// The value of `{data}` that tells the sample `set_aside` hook that its server has the only copy of the data. No other hook gets it.
 pub const CONVERT: &str = "convert";
 /// The only command in that sample.
@@ -45,13 +47,14 @@ pub async fn run(
     name: &str,
     hook: &Hook,
     value: impl Fn(Placeholder) -> String,
+    variables: &[(&str, &str)],
     state_dir: &Path,
     time_max: process::Limit<'_>,
 ) -> (Vec<String>, Result<(), Cause>) {
     let store = value(Placeholder::Store);
     let (program, arguments) = hook.render(value);
     let note = note(name, state_dir);
-    let variables = [(STORE_VARIABLE, store.as_str())];
+    let variables = [&[(STORE_VARIABLE, store.as_str())], variables].concat();
     let (result, fault) =
         process::run_noted_with_variables(&note, &program, &arguments, &variables, time_max).await;
     let failure = fault.zip(result.explained().err()).map(|(fault, why)| Cause::Hook { fault, why });

@@ -41,8 +41,9 @@ const OTHERS: &[Variable] = &[
 ];
 
 /// Variables through which parts of Segue inform each other.
-const INTERNAL: [&str; 14] = [
+const INTERNAL: [&str; 15] = [
     "SEGUE_FRONT_PORT",
+    "SEGUE_HOOK_SNAPSHOT",
     "SEGUE_HOOK_STORE",
     "SEGUE_IN_TEMPLATE",
     "SEGUE_MEMORY_LIMIT",

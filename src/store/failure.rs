@@ -2,7 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use async_trait::async_trait;
@@ -18,11 +18,11 @@ pub trait FailureControl: Send + Sync {
     /// Returns what the server last reported about its data while it had that loaded, if this process has seen it so.
     fn last_known(&self) -> Option<LastKnown>;
 
-    /// Describes the files that a server with these `settings` would load.
-    async fn examine_files(&self, settings: &Settings) -> Result<StoredData, DriverError>;
+    /// Describes the files that have the server's newest data.
+    async fn examine_files(&self, clues: FileClues) -> Result<StoredData, DriverError>;
 
     /// Gives the data files second names in a new directory, which nothing else uses. Returns `None` if there are no files.
-    async fn keep_newer_files(&self, settings: &Settings) -> Result<Option<PathBuf>, DriverError>;
+    async fn keep_newer_files(&self, clues: FileClues) -> Result<Option<PathBuf>, DriverError>;
 
     /// Has the running server save a snapshot, and waits for that.
     async fn save(&self) -> Result<(), DriverError>;
@@ -36,15 +36,8 @@ pub trait FailureControl: Send + Sync {
     /// Edits the [`Self::config_file`] of a stopped master with these `settings`, so that it starts without accepting writes.
     async fn depose(&self, config_file: &Path, settings: &Settings) -> Result<(), DriverError>;
 
-    /// Makes the [`Self::config_file`] of a server with these `settings` load its newest data, and evict no more than under its last
-    /// `limit`. If the file can't be read, it is judged by what the server was first seen with.
-    fn align_config(
-        &self,
-        mode: AlignMode,
-        config_file: Option<&Path>,
-        settings: &Settings,
-        limit: Option<&MemoryLimit>,
-    ) -> Alignment;
+    /// Makes the server's config load its newest data, and evict no more than under its last `limit`.
+    fn align_config(&self, mode: AlignMode, clues: &FileClues, limit: Option<&MemoryLimit>) -> Alignment;
 
     /// Keeps failover managers from promoting the server, until [`Self::allow_promotion`] or its next restart.
     async fn bar_promotion(&self) -> Result<(), DriverError>;
@@ -75,6 +68,9 @@ pub struct LastKnown {
     /// The memory that the server had allocated.
     pub used_bytes: u64,
     pub memory_limit: Option<MemoryLimit>,
+    /// The limit that the process was first seen with, which is the best guess at a config that can't be read.
+    pub first_limit: Option<MemoryLimit>,
+    pub seen_at: Option<SystemTime>,
     /// Whether the server was appending each write to a log that also had all earlier ones.
     pub has_current_log: bool,
     /// The size of that log.
@@ -93,6 +89,28 @@ pub struct LastKnown {
     pub fails_to_rewrite: bool,
     /// For how long a replica had been without its link. `None` if it has had none since it started.
     pub unlinked_for: Option<Duration>,
+}
+
+/// What the sidecar has last seen of the files that a server uses. A field is `None` if it doesn't know.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PolledFiles {
+    pub used_log: Option<bool>,
+    /// The snapshot's file name.
+    pub snapshot: Option<Vec<u8>>,
+    pub at: Option<SystemTime>,
+}
+
+/// Leads a sidecar without a helper to the files of a server that may have stopped.
+#[derive(Clone, Debug, Default)]
+pub struct FileClues {
+    pub settings: Settings,
+    /// When those settings were read.
+    pub recorded_at: Option<SystemTime>,
+    /// See [`FailureControl::config_file`].
+    pub config_file: Option<PathBuf>,
+    pub polled: PolledFiles,
+    /// See [`LastKnown::first_limit`].
+    pub first_limit: Option<MemoryLimit>,
 }
 
 /// The settings that decide whether a server evicts keys.
@@ -155,6 +173,10 @@ pub struct Alignment {
     pub limit: MemoryLimit,
     /// Whether it will load a log, likewise.
     pub loads_log: bool,
+    /// The file name of its newest snapshot.
+    pub snapshot: String,
+    /// Whether the config couldn't be read, so that all of this is a guess.
+    pub is_presumed: bool,
 }
 
 impl LastKnown {

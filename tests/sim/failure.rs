@@ -9,7 +9,9 @@ use async_trait::async_trait;
 use segue_api::data::LogMark;
 use segue_store::{
     cause::DriverError,
-    failure::{AlignMode, Alignment, FailureControl, LastKnown, MemoryLimit, Presence, StoredData},
+    failure::{
+        AlignMode, Alignment, FailureControl, FileClues, LastKnown, MemoryLimit, Presence, StoredData,
+    },
     upkeep::Settings,
 };
 
@@ -56,6 +58,8 @@ impl World {
             used_bytes: 0,
             has_current_log: self.setup.is_durable,
             memory_limit: None,
+            first_limit: None,
+            seen_at: None,
             is_log_off: !self.setup.is_durable,
             log_bytes: 0,
             // A simulated log has no size, and never lacks a write.
@@ -83,7 +87,7 @@ impl FailureControl for Handle {
         self.lock().sidecars[self.node].last_known.clone()
     }
 
-    async fn examine_files(&self, _: &Settings) -> Result<StoredData, DriverError> {
+    async fn examine_files(&self, _: FileClues) -> Result<StoredData, DriverError> {
         let mut world = self.lock();
         world.stamp_files();
         let server = &world.servers[self.node];
@@ -100,7 +104,7 @@ impl FailureControl for Handle {
         })
     }
 
-    async fn keep_newer_files(&self, _: &Settings) -> Result<Option<PathBuf>, DriverError> {
+    async fn keep_newer_files(&self, _: FileClues) -> Result<Option<PathBuf>, DriverError> {
         let mut world = self.lock();
         let data = world.data_on_disk(self.node);
         world.servers[self.node].kept_files.push(data);
@@ -133,13 +137,7 @@ impl FailureControl for Handle {
         Ok(())
     }
 
-    fn align_config(
-        &self,
-        _: AlignMode,
-        _: Option<&Path>,
-        _: &Settings,
-        _: Option<&MemoryLimit>,
-    ) -> Alignment {
+    fn align_config(&self, _: AlignMode, _: &FileClues, _: Option<&MemoryLimit>) -> Alignment {
         Alignment::default()
     }
 

@@ -1,14 +1,12 @@
 //! Judges the config with which the only copy will start if `set_aside` is a hook, so that no built-in step saves the server's settings.
 
-use std::path::Path;
-
 use segue_api::{assessment::Usage, cause_code::CauseCode};
 use segue_config::Upgrade;
 use segue_hosts::helper::{Event, Request, Task};
 use segue_store::{
-    failure::{AlignMode, Alignment, MemoryLimit},
+    failure::{AlignMode, Alignment, FileClues, MemoryLimit},
     finding::Finding,
-    upkeep::{Settings, Upkeep},
+    upkeep::Upkeep,
 };
 
 use crate::environment::host::Host;
@@ -23,25 +21,32 @@ pub struct StartConfig<'a> {
 
 impl StartConfig<'_> {
     /// Finds out whether the running server would evict keys at its next start because of its config. `waiver` accepts that.
-    pub async fn judge_running(&self, waiver: CauseCode) -> Option<Finding> {
-        let file = self.upkeep.config_file().await;
-        let settings = self.upkeep.settings().await.unwrap_or_default();
+    /// `first_limit` is the one with which it has started, if that was recorded.
+    pub async fn judge_running(
+        &self,
+        first_limit: Option<MemoryLimit>,
+        waiver: CauseCode,
+    ) -> Option<Finding> {
+        let clues = FileClues {
+            settings: self.upkeep.settings().await.unwrap_or_default(),
+            config_file: self.upkeep.config_file().await,
+            first_limit: first_limit.or_else(|| self.upkeep.last_known()?.first_limit),
+            ..FileClues::default()
+        };
         let request = Request::outside_upgrade(Task::AlignConfig(AlignMode::Trial), None);
-        let alignment = self.align(AlignMode::Trial, request, file.as_deref(), &settings).await;
-        self.stricter_limit(&alignment, waiver)
+        let alignment = self.align(AlignMode::Trial, request, &clues).await;
+        let doubt = || {
+            let text = "Segue can't read the server's config, and the server would evict keys as it starts if that has a lower maxmemory than it runs with";
+            Finding::note(text).with_remedy("compare the two, or let the sidecar's user read that file")
+        };
+        self.stricter_limit(&alignment, waiver).or_else(|| alignment.is_presumed.then(doubt))
     }
 
     /// Aligns the config through the host's helper, which gets the `request`. If there is none, or it can't read the config, the
-    /// sidecar tries `file` itself.
-    pub async fn align(
-        &self,
-        mode: AlignMode,
-        request: Request,
-        file: Option<&Path>,
-        settings: &Settings,
-    ) -> Alignment {
+    /// sidecar follows the `clues` itself.
+    pub async fn align(&self, mode: AlignMode, request: Request, clues: &FileClues) -> Alignment {
         let by_helper = self.align_on_host(request).await;
-        by_helper.unwrap_or_else(|| self.upkeep.align_config(mode, file, settings, self.wanted_limit()))
+        by_helper.unwrap_or_else(|| self.upkeep.align_config(mode, clues, self.wanted_limit()))
     }
 
     async fn align_on_host(&self, request: Request) -> Option<Alignment> {
@@ -68,7 +73,7 @@ impl StartConfig<'_> {
             "the server may evict keys as it starts with maxmemory {} and {}, because Segue can't correct its config ({obstacle})",
             limit.bytes, limit.policy
         );
-        Some(Finding::harm(waiver, text).with_remedy(format!("set {} there", alignment.lines.join(" and "))))
+        Some(Finding::harm(waiver, text).with_remedy(remedy(&alignment.lines.join(" and "), alignment)))
     }
 
     /// Returns whether `limit` evicts, and isn't known to be far above the server's data.
@@ -87,4 +92,14 @@ impl StartConfig<'_> {
         let is_exempt = self.upgrade.ignore_settings.iter().any(|name| name == "maxmemory");
         self.last_limit.as_ref().filter(|_| !is_exempt)
     }
+}
+
+/// Describes how to get past a refusal by putting `lines` into the config.
+pub fn remedy(lines: &str, alignment: &Alignment) -> String {
+    let proviso = if alignment.is_presumed {
+        ", and let the sidecar's user read that file (without that, the edit needs the waiver too)"
+    } else {
+        ""
+    };
+    format!("set {lines} in the server's config{proviso}")
 }

@@ -102,6 +102,18 @@ pub trait Relay: Send + Sync {
         value: Placeholders<'_>,
         time_max: Limit<'_>,
     ) -> (Vec<String>, Result<(), Cause>);
+
+    /// Like [`Self::run_hook`], with environment variables that only the sample hooks read. The default omits those.
+    async fn run_hook_with_variables(
+        &self,
+        name: &str,
+        hook: &Hook,
+        value: Placeholders<'_>,
+        _variables: &[(&str, &str)],
+        time_max: Limit<'_>,
+    ) -> (Vec<String>, Result<(), Cause>) {
+        self.run_hook(name, hook, value, time_max).await
+    }
 }
 
 /// The production [`Relay`], backed by the sidecar's relay.
@@ -233,7 +245,18 @@ impl Relay for Sidecar {
         value: Placeholders<'_>,
         time_max: Limit<'_>,
     ) -> (Vec<String>, Result<(), Cause>) {
-        hooks::run(name, hook, value, &self.0.config().state.dir, time_max).await
+        self.run_hook_with_variables(name, hook, value, &[], time_max).await
+    }
+
+    async fn run_hook_with_variables(
+        &self,
+        name: &str,
+        hook: &Hook,
+        value: Placeholders<'_>,
+        variables: &[(&str, &str)],
+        time_max: Limit<'_>,
+    ) -> (Vec<String>, Result<(), Cause>) {
+        hooks::run(name, hook, value, variables, &self.0.config().state.dir, time_max).await
     }
 }
 

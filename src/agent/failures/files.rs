@@ -2,8 +2,8 @@
 
 use segue_hosts::helper::{Event, Task};
 use segue_store::{
-    failure::StoredData,
-    upkeep::{Settings, Upkeep},
+    failure::{FileClues, StoredData},
+    upkeep::Upkeep,
 };
 use segue_upgrade::transaction::Transaction;
 
@@ -27,7 +27,7 @@ pub async fn examine(
     match on_host(node, Task::ExamineFiles, transaction, &mut note).await {
         Some(examined) => examined.and(found.ok_or_else(|| "segue host has reported nothing".to_owned())),
         None => {
-            upkeep.examine_files(&old.ok_or(NO_RECORD)?.settings).await.map_err(|error| error.to_string())
+            upkeep.examine_files(old.ok_or(NO_RECORD)?.clues(node)).await.map_err(|error| error.to_string())
         }
     }
 }
@@ -41,18 +41,18 @@ pub async fn keep_running(
     if !upkeep.last_known().is_some_and(|known| known.has_current_log) {
         node.while_saving(upkeep.save()).await.map_err(|error| error.to_string())?;
     }
-    let recorded = || OldStore::read(&node.config().state.dir, transaction.id).map(|old| old.settings);
-    let settings = upkeep.settings().await.ok().or_else(recorded);
-    let directory = keep(node, upkeep, transaction, settings).await?;
+    let recorded = || OldStore::read(&node.config().state.dir, transaction.id).map(|old| old.clues(node));
+    let present = upkeep.settings().await.ok().map(|settings| FileClues { settings, ..FileClues::default() });
+    let directory = keep(node, upkeep, transaction, present.or_else(recorded)).await?;
     directory.ok_or_else(|| "the sidecar finds no data files in the server's directory".to_owned())
 }
 
-/// Returns the directory in which the files of a server with these `settings` are kept, if there are any.
+/// Returns the directory in which the server's files are kept, if there are any.
 pub async fn keep(
     node: &Node,
     upkeep: &dyn Upkeep,
     transaction: &Transaction,
-    settings: Option<Settings>,
+    clues: Option<FileClues>,
 ) -> Result<Option<String>, String> {
     let mut directory = None;
     let mut note = |event| {
@@ -62,7 +62,7 @@ pub async fn keep(
     };
     let kept = match on_host(node, Task::KeepNewerFiles, transaction, &mut note).await {
         Some(kept) => kept.map(|()| directory),
-        None => upkeep.keep_newer_files(&settings.ok_or(NO_RECORD)?).await.map_err(|error| error.to_string()),
+        None => upkeep.keep_newer_files(clues.ok_or(NO_RECORD)?).await.map_err(|error| error.to_string()),
     };
     Ok(kept?.map(|directory| directory.display().to_string()))
 }

@@ -3,7 +3,10 @@
 use segue_api::{cause_code::CauseCode, code::Code};
 use segue_core::{PeerName, Protocol, Release};
 use segue_hosts::helper::{Request, Task};
-use segue_store::control::{DataPlan, Store};
+use segue_store::{
+    control::{DataPlan, Store},
+    failure::PolledFiles,
+};
 use segue_upgrade::{
     compat::{Feature, FormatRules},
     rollback::queries::RepairQueries,
@@ -12,6 +15,9 @@ use segue_upgrade::{
 };
 
 use super::Node;
+
+/// The setting with the file name of a server's snapshot.
+pub const SNAPSHOT_NAME: &str = "dbfilename";
 
 impl Node {
     /// Returns which release, old or new, this node is switching to. If it isn't switching, returns the one that it runs.
@@ -29,6 +35,13 @@ impl Node {
         transaction.keeps_role(&self.name) && transaction.topology.is_master(&self.name)
     }
 
+    pub fn polled_files(&self) -> PolledFiles {
+        let known = self.upkeep().and_then(|upkeep| upkeep.last_known()).unwrap_or_default();
+        let snapshot =
+            self.polled_settings.lock().as_ref().and_then(|polled| polled.get(SNAPSHOT_NAME).cloned());
+        PolledFiles { used_log: known.used_log(), snapshot, at: known.seen_at }
+    }
+
     pub fn host_request(&self, task: Task, generation: Generation, transaction: &Transaction) -> Request {
         let known = self.upkeep().and_then(|upkeep| upkeep.last_known()).unwrap_or_default();
         Request {
@@ -43,7 +56,7 @@ impl Node {
             needs_room: false,
             doubts_load: false,
             bars_promotion: false,
-            used_log: known.used_log(),
+            polled: self.polled_files(),
             memory_limit: known.memory_limit,
             accepts_losses: accepts_losses(transaction, generation),
             waives_proof: transaction.waives(CauseCode::ONLY_COPY),

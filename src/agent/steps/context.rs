@@ -57,6 +57,8 @@ pub struct StepRun<'a> {
     pub kept_files: Option<ServerReport>,
     /// Where the original files are kept, if their conversion has omitted content.
     pub originals: Option<String>,
+    /// The file name of the only copy's newest snapshot, for the sample `set_aside` hook.
+    pub snapshot_name: Option<String>,
     /// Set once the restarted server's settings have been restored.
     pub has_settings: bool,
     pub is_settled: bool,
@@ -87,6 +89,7 @@ impl<'a> StepRun<'a> {
             may_be_ahead: false,
             kept_files: None,
             originals: None,
+            snapshot_name: None,
             has_settings: false,
             is_settled: false,
             silent_since: None,

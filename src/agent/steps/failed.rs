@@ -415,8 +415,8 @@ impl StepContext<'_> {
         upkeep: &dyn Upkeep,
         run: &mut StepRun<'_>,
     ) -> Result<ServerReport, StepError> {
-        let settings = self.old_store().map(|old| old.settings);
-        match files::keep(self.node, upkeep, &self.transaction, settings).await {
+        let clues = self.old_store().map(|old| old.clues(self.node));
+        match files::keep(self.node, upkeep, &self.transaction, clues).await {
             Ok(directory) => Ok(ServerReport::KeptFiles(directory)),
             Err(why) if self.transaction.waives(CauseCode::ONLY_COPY) => {
                 run.output.push(format!("{WARNING}the server's files are not kept: {why}"));

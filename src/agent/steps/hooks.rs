@@ -10,7 +10,7 @@ use segue_config::{
 };
 use segue_hosts::{
     helper::{Event, Request, Task},
-    hooks::CONVERT,
+    hooks::{CONVERT, SNAPSHOT_VARIABLE},
 };
 use segue_store::{
     cause::{Cause, StepError},
@@ -77,8 +77,12 @@ impl StepContext<'_> {
             Placeholder::Data if converts => CONVERT.to_owned(),
             _ => self.placeholder_value(placeholder, generation),
         };
-        let (output, ended) =
-            self.node.relay.run_hook("hook", hook, &value, &self.hook_limit(run.action)).await;
+        let variables = Vec::from_iter(run.snapshot_name.as_deref().map(|name| (SNAPSHOT_VARIABLE, name)));
+        let (output, ended) = self
+            .node
+            .relay
+            .run_hook_with_variables("hook", hook, &value, &variables, &self.hook_limit(run.action))
+            .await;
         *self.steps.hook_ended_at.lock() = Some(self.node.clock.now());
         run.output.extend(output);
         ended.map_err(StepError::Failed)

@@ -4,6 +4,7 @@
 use std::{
     io,
     path::{Path, PathBuf},
+    time::SystemTime,
 };
 
 use futures_util::future::OptionFuture;
@@ -12,7 +13,7 @@ use segue_hosts::helper::WARNING;
 use segue_store::{
     cause::{Cause, StepError},
     driver::StoreStatus,
-    failure::MemoryLimit,
+    failure::{FileClues, MemoryLimit},
     upkeep::{Restored, Settings, Upkeep},
 };
 use segue_upgrade::{
@@ -22,16 +23,21 @@ use segue_upgrade::{
 use serde::{Deserialize, Serialize};
 
 use super::{StepContext, StepRun};
-use crate::node::change::is_rolling_back;
+use crate::node::{
+    Node,
+    change::{SNAPSHOT_NAME, is_rolling_back},
+};
 
 /// The file in the state directory that exists from a node's preflight until its upgrade is over.
 pub const FILE: &str = "upgrade-before.json";
 /// The settings without which a replica may be unable to sync.
 const LINK_LOGIN: [&str; 2] = ["masterauth", "masteruser"];
+/// The setting that turns a server's log on.
+const LOG_SWITCH: &str = "appendonly";
 /// The settings that decide whether a server evicts keys.
 const MEMORY_LIMIT: [&str; 2] = ["maxmemory", "maxmemory-policy"];
 /// The settings that `segue host` writes to a failed server's config, to match its files or the operator's remedy.
-const SETTLED_BY_HOST: [&str; 3] = ["appendonly", "maxmemory", "maxmemory-policy"];
+const SETTLED_BY_HOST: [&str; 3] = [LOG_SWITCH, "maxmemory", "maxmemory-policy"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OldStore {
@@ -53,7 +59,13 @@ pub struct OldStore {
     /// Its memory limit at that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) memory_limit: Option<MemoryLimit>,
-    /// Whether the server has gone on running since then.
+    /// That time, on the host's clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    recorded_at: Option<SystemTime>,
+    /// The limit with which the new release has started. A later process of this sidecar couldn't observe that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_limit: Option<MemoryLimit>,
+    /// Whether the server has gone on running since its settings were recorded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) may_be_outdated: bool,
     /// Identifies the rollback that has begun to stop this server in place, after checking its data.
@@ -85,6 +97,12 @@ impl OldStore {
     /// Returns whether an attempt at this step has begun to stop the replica.
     pub(super) fn is_stopped_by(&self, stop: ActionId) -> bool {
         self.stopped_by == Some(stop.step)
+    }
+
+    pub(crate) fn clues(self, node: &Node) -> FileClues {
+        let Self { settings, recorded_at, config_file, first_limit, .. } = self;
+        let first_limit = first_limit.or_else(|| node.upkeep()?.last_known()?.first_limit);
+        FileClues { settings, recorded_at, config_file, polled: node.polled_files(), first_limit }
     }
 
     fn write(&self, state_dir: &Path) -> io::Result<()> {
@@ -127,7 +145,8 @@ impl StepContext<'_> {
         }
         if let Some(upkeep) = self.node.upkeep() {
             old.config_file = upkeep.config_file().await.or(old.config_file);
-            old.memory_limit = upkeep.last_known().and_then(|known| known.memory_limit);
+            let known = upkeep.last_known().unwrap_or_default();
+            (old.memory_limit, old.recorded_at) = (known.memory_limit, known.seen_at);
         }
         if let Err(error) = old.write(&self.node.config().state.dir) {
             run.output.push(format!("the server's settings and users are not compared: {FILE}: {error}"));
@@ -165,6 +184,7 @@ impl StepContext<'_> {
             old.settings = self.settings_of_failed_server(upkeep, old.settings).await?;
             self.omit_exceeded_limit(upkeep, &mut old.settings, run).await?;
         }
+        self.omit_file_settings(&mut old.settings, is_rollback && old.may_be_outdated);
         let Restored { restored, lost } =
             upkeep.restore(&old.settings, &self.upgrade.ignore_settings).await?;
         if !is_rollback {
@@ -200,6 +220,17 @@ impl StepContext<'_> {
         Ok(recorded)
     }
 
+    /// Keeps the files of the only copy as its config has them, unless the built-in step has saved a running server's settings. Under
+    /// its last name, a save would overwrite a snapshot that the server may not have loaded. Without its log, a later start would find
+    /// that outdated.
+    fn omit_file_settings(&self, settings: &mut Settings, has_failed: bool) {
+        let is_saved = !has_failed && self.upgrade.hooks.set_aside.is_built_in();
+        let had_log = settings.get(LOG_SWITCH).is_some_and(|value| value == b"yes");
+        if self.has_only_copy() && !is_saved && !had_log {
+            settings.retain(|name, _| name != SNAPSHOT_NAME && !(has_failed && name == LOG_SWITCH));
+        }
+    }
+
     /// Keeps the only copy from getting back a limit that its data exceeds with the old release. Nothing has assessed that for a failed
     /// server whose config has a higher limit.
     async fn omit_exceeded_limit(
@@ -229,7 +260,10 @@ impl StepContext<'_> {
     /// Records that the server goes on running, so that the operator may change its settings.
     pub(super) fn outdate_settings(&self) {
         let Some(old) = self.old_store().filter(|old| !old.may_be_outdated) else { return };
-        if let Err(error) = (OldStore { may_be_outdated: true, ..old }).write(&self.node.config().state.dir) {
+        let first_limit = old.first_limit.clone().or_else(|| self.node.upkeep()?.last_known()?.first_limit);
+        if let Err(error) =
+            (OldStore { may_be_outdated: true, first_limit, ..old }).write(&self.node.config().state.dir)
+        {
             tracing::warn!(%error, file = FILE, "cannot update the record: after a crash, a rollback undoes later changes of settings");
         }
     }

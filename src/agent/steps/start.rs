@@ -39,6 +39,7 @@ impl StepContext<'_> {
                 return Err(StepError::Failed(Cause::RunsAgain(self.node.name.clone())));
             }
             self.observe_other_copy(run).await?;
+            self.align_before_conversion(run).await;
         }
         self.run_once(&self.upgrade.hooks.set_aside, run).await?;
         self.report_omissions(run).await
@@ -54,7 +55,7 @@ impl StepContext<'_> {
         }
         if !run.hook_done {
             self.clear_start(run).await?;
-            self.align_config(run).await?;
+            self.align_before_start(run).await?;
             self.expect_load();
         }
         let started = self.run_once(&self.upgrade.hooks.start, run).await;

@@ -7,6 +7,7 @@ use segue_store::{
     cause::{Cause, StepError},
     driver::StoreStatus,
     failure::{AlignMode, Alignment, FileKind, MemoryLimit, Presence},
+    finding::Severity,
     upkeep::Upkeep,
 };
 use segue_upgrade::rollback::{
@@ -15,7 +16,7 @@ use segue_upgrade::rollback::{
 };
 
 use super::{StepContext, StepRun};
-use crate::checks::start_config::StartConfig;
+use crate::checks::start_config::{StartConfig, remedy};
 
 impl StepContext<'_> {
     /// Returns `None` unless the server has the only copy, and a hook adapts its files.
@@ -31,46 +32,75 @@ impl StepContext<'_> {
         StartConfig { host: &*self.node.host, upgrade: &self.upgrade, upkeep, last_limit }
     }
 
-    /// Refuses to stop a server that [`Self::align_config`] would then refuse to start.
+    /// Refuses to stop a server that [`Self::align_before_start`] would then refuse to start.
     pub(super) async fn check_start_config(&self) -> Result<(), StepError> {
         let Some(upkeep) = self.upkeep_beside_hook().filter(|_| !self.accepts_overflow()) else {
             return Ok(());
         };
         let config = self.start_config(upkeep, polled_limit(upkeep));
-        match config.judge_running(self.memory_code()).await {
-            Some(finding) => Err(self.memory_refusal(&finding.message())),
-            None => Ok(()),
+        let first_limit = self.old_store().and_then(|old| old.clues(self.node).first_limit);
+        match config.judge_running(first_limit, self.memory_code()).await {
+            Some(finding) if finding.severity == Severity::Harm => {
+                Err(self.memory_refusal(&finding.message()))
+            }
+            // The preflight has shown a mere doubt.
+            _ => Ok(()),
         }
     }
 
-    /// Edits the stopped server's config, and fails if its start would still lose data.
-    pub(super) async fn align_config(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
-        let (Some(upkeep), Some(old)) = (self.upkeep_beside_hook(), self.old_store()) else { return Ok(()) };
-        if upkeep.presence().await == Presence::Answers {
-            return Ok(());
+    /// Edits the stopped server's config, and records its newest snapshot for the `set_aside` hook. Any refusal is left to the start,
+    /// because a failure of this step would have the rollback propose an older copy.
+    pub(super) async fn align_before_conversion(&self, run: &mut StepRun<'_>) {
+        if let Some((_, alignment)) = self.edit_config(run).await {
+            run.snapshot_name = Some(alignment.snapshot);
         }
-        let has_failed = old.may_be_outdated;
-        let last_limit = old.memory_limit.filter(|_| !has_failed).or_else(|| polled_limit(upkeep));
-        let config = self.start_config(upkeep, last_limit);
+    }
+
+    /// Returns `None` if the config is left to the built-in step, or the server is running.
+    async fn edit_config(&self, run: &mut StepRun<'_>) -> Option<(StartConfig<'_>, Alignment)> {
+        let (upkeep, old) = (self.upkeep_beside_hook()?, self.old_store()?);
+        if upkeep.presence().await == Presence::Answers {
+            return None;
+        }
+        let recorded_limit = old.memory_limit.clone().filter(|_| !old.may_be_outdated);
+        let config = self.start_config(upkeep, recorded_limit.or_else(|| polled_limit(upkeep)));
         let mode = AlignMode::Edit { newest: self.chosen_files() };
         let generation = self.node.target_generation(&self.transaction);
         let request = self.node.host_request(Task::AlignConfig(mode), generation, &self.transaction);
-        let alignment = config.align(mode, request, old.config_file.as_deref(), &old.settings).await;
+        let alignment = config.align(mode, request, &old.clues(self.node)).await;
+        if alignment.obstacle.is_none() && !alignment.lines.is_empty() {
+            let lines = alignment.lines.join(" and ");
+            run.output.push(format!(
+                "{WARNING}Segue has set {lines} in the server's config, so that its start keeps its data"
+            ));
+        }
+        Some((config, alignment))
+    }
 
+    /// Edits the config again, because a hook may have replaced it, and fails if the start would still lose data.
+    pub(super) async fn align_before_start(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
+        let Some((config, alignment)) = self.edit_config(run).await else { return Ok(()) };
         self.check_outdated_log(&alignment)?;
         if let Some(finding) = config.stricter_limit(&alignment, self.memory_code())
             && !self.accepts_overflow()
         {
             return Err(self.memory_refusal(&finding.message()));
         }
-        run.output.extend(describe(&alignment));
+        // The operator's hook may set these in another way, which shows after the start.
+        if let Some(why) = &alignment.obstacle {
+            run.output.push(format!(
+                "{WARNING}the server's config may lack {}: {why}",
+                alignment.lines.join(" and ")
+            ));
+        }
         // A running server was assessed before its stop.
+        let has_failed = self.old_store().is_some_and(|old| old.may_be_outdated);
         let is_room_unknown = has_failed && self.needs_room_in_place() && !self.had_room_when_last_seen();
         if is_room_unknown && config.may_evict_under(&alignment.limit) {
             return Err(self.memory_refusal(&format!(
-                "it is not known whether {} has room for the failed server's data, so it may evict keys with maxmemory {}: set \
-                 maxmemory 0 in its config for this start, and run segue upgrade resume",
-                self.transaction.from, alignment.limit.bytes
+                "it is not known whether {} has room for the failed server's data, so it may evict keys with maxmemory {}: {}, \
+                 and run segue upgrade resume",
+                self.transaction.from, alignment.limit.bytes, remedy("maxmemory 0", &alignment)
             )));
         }
         Ok(())
@@ -81,9 +111,8 @@ impl StepContext<'_> {
         let revival = self.transaction.revival_of(&self.node.name).filter(|_| self.is_chosen())?;
         let ChosenCopy { copy, .. } = revival.chosen.as_ref()?;
         match copy.source {
-            CopySource::Memory | CopySource::Log if copy.had_log => Some(FileKind::Log),
-            // A log that the sidecar has not seen in use may be a leftover, unless the sidecar has seen nothing at all.
-            CopySource::Log if copy.seen_at_ms.is_none() => Some(FileKind::Log),
+            CopySource::Memory if copy.had_log => Some(FileKind::Log),
+            CopySource::Log => Some(FileKind::Log),
             CopySource::Snapshot if !copy.had_log => Some(FileKind::Snapshot),
             _ => None,
         }
@@ -99,7 +128,8 @@ impl StepContext<'_> {
         }
         let why = format!(
             "the server may load an outdated append-only file instead of its snapshot, because Segue can't correct its config \
-             ({obstacle}): set appendonly no there, and run segue upgrade resume; or accept that with segue upgrade waive {waiver}"
+             ({obstacle}): {}, and run segue upgrade resume; or accept that with segue upgrade waive {waiver}",
+            remedy("appendonly no", alignment)
         );
         Err(StepError::fails(waiver, why))
     }
@@ -128,14 +158,4 @@ impl StepContext<'_> {
 
 fn polled_limit(upkeep: &dyn Upkeep) -> Option<MemoryLimit> {
     upkeep.last_known()?.memory_limit
-}
-
-fn describe(Alignment { lines, obstacle, .. }: &Alignment) -> Option<String> {
-    let listed = lines.join(" and ");
-    match obstacle {
-        _ if lines.is_empty() => None,
-        None => Some(format!("set {listed} in the server's config, so that its start keeps its data")),
-        // The operator's hook may set them in another way, which shows after the start.
-        Some(why) => Some(format!("{WARNING}the server's config may lack {listed}: {why}")),
-    }
 }

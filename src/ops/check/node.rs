@@ -72,7 +72,8 @@ async fn try_start_hook(config: &Config, upgrade: &Upgrade, values: &ReleaseValu
     };
     let value =
         |placeholder| config.own_value(placeholder).or_else(|| values.get(placeholder)).unwrap_or_default();
-    let (_output, ended) = hooks::run("check", hook, value, notes.path(), &|| upgrade.hooks.time_max).await;
+    let (_output, ended) =
+        hooks::run("check", hook, value, &[], notes.path(), &|| upgrade.hooks.time_max).await;
 
     let release = values.release;
     let problem = ended.err().map(|why| config.hide_secrets(&format!("{release} would not start: {why}")));

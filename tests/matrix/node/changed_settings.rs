@@ -2,11 +2,15 @@
 
 use std::{thread::sleep, time::Duration};
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use super::*;
 
 const RELEASES: [&str; 2] = ["redis-7.0", "redis-8.0"];
 /// Long enough for each sidecar to poll its server twice, and for files to differ in age.
 pub(super) const POLLS_TIME: Duration = Duration::from_secs(3);
+/// Long enough for each sidecar to read all settings again.
+pub(super) const SETTINGS_TIME: Duration = Duration::from_secs(8);
 
 /// Runs `changes` on every upgraded server, writes, runs `last` there too, and crashes them. Checks that the write outlasts the
 /// rollback and a later restart.
@@ -31,6 +35,14 @@ fn assert_write_is_kept(mut site: Site, changes: &[&str], last: &str) -> Result<
     master.start(RELEASES[0], &[])?;
     ensure!(master.ask::<u8>("GET kept")? == 2, "{changes:?}");
     Ok(())
+}
+
+/// Crashes a single server, and restarts its sidecar, which thus forgets its polls.
+pub(super) fn crash_with_sidecar(site: &mut Site) -> Result<()> {
+    site.nodes[0].crash()?;
+    site.sidecars.clear();
+    site.start_sidecar(0)?;
+    wait_for(SYNC_TIME_MAX, || Ok(site.status().ok()))?.map(drop).context("the sidecar doesn't start")
 }
 
 fn single(lines: &str) -> Result<Site> {
@@ -101,6 +113,44 @@ fn a_snapshot_with_a_new_name_is_loaded() -> Result<()> {
 }
 
 #[test]
+fn a_snapshot_with_an_unsaved_name_is_loaded() -> Result<()> {
+    let mut site = single("save 900 1\nenable-protected-configs yes\n")?;
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    let server = &site.nodes[0];
+    server.ask::<()>("CONFIG SET dbfilename new.rdb")?;
+    sleep(SETTINGS_TIME);
+    ["SET kept 1", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
+    server.crash()?;
+    site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+    assert_eq!(server.ask::<Option<u8>>("GET kept")?, Some(1));
+    Ok(())
+}
+
+#[test]
+fn a_change_of_the_log_after_the_last_poll_is_followed() -> Result<()> {
+    for (before, after, last) in [("no", "yes", "PING"), ("yes", "no", "SAVE")] {
+        let mut site = single(&format!("save 900 1\nappendonly {before}\n"))?;
+        site.init(&[], "")?;
+        site.upgrade("start --to redis-8.0")?;
+        let server = &site.nodes[0];
+        sleep(POLLS_TIME);
+        let sidecar = Pid::from_raw(site.sidecars[0].pid().cast_signed()).context("no process ID")?;
+        kill_process(sidecar, Signal::STOP)?;
+        sleep(POLLS_TIME);
+        server.ask::<()>(&format!("CONFIG SET appendonly {after}"))?;
+        server.rewrite_files()?;
+        ["CONFIG REWRITE", "SET kept 1", last].iter().try_for_each(|command| server.ask::<()>(command))?;
+        server.crash()?;
+        kill_process(sidecar, Signal::CONT)?;
+
+        site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+        assert_eq!(server.ask::<Option<u8>>("GET kept")?, Some(1), "appendonly {after}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_limit_that_may_evict_keeps_the_server_down_until_its_config_is_corrected() -> Result<()> {
     let mut site = single("appendonly yes\nmaxmemory 3mb\nmaxmemory-policy allkeys-lru\n")?;
     site.init(&[], "")?;
@@ -108,10 +158,7 @@ fn a_limit_that_may_evict_keeps_the_server_down_until_its_config_is_corrected() 
     site.nodes[0].ask::<()>("CONFIG SET maxmemory 1000000000")?;
     let value = "x".repeat(500_000);
     (0..20).try_for_each(|number| site.nodes[0].ask::<()>(&format!("SET large-{number} {value}")))?;
-    site.nodes[0].crash()?;
-    site.sidecars.clear();
-    site.start_sidecar(0)?;
-    wait_for(SYNC_TIME_MAX, || Ok(site.status().ok()))?.context("the sidecar doesn't start")?;
+    crash_with_sidecar(&mut site)?;
 
     let server = &site.nodes[0];
     assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 3m"), &["--waive rollback-memory"])?;

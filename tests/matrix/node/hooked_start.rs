@@ -4,7 +4,10 @@ use std::thread::sleep;
 
 use segue_lab::child::write_script;
 
-use super::{changed_settings::POLLS_TIME, *};
+use super::{
+    changed_settings::{POLLS_TIME, SETTINGS_TIME, crash_with_sidecar},
+    *,
+};
 
 const OLD: &str = "redis-7.0";
 const NEW: &str = "redis-8.0";
@@ -106,7 +109,7 @@ fn a_config_that_the_sidecar_cannot_correct_is_refused_before_the_stop() -> Resu
     // Permissions wouldn't keep root from reading it.
     let hidden = server.dir.join("hidden.conf");
     fs::rename(server.file(), &hidden)?;
-    assert_fails_with(site.segue(0, ROLLBACK), &["set maxmemory 0 there", "--waive rollback-memory"])?;
+    assert_fails_with(site.segue(0, ROLLBACK), &["set maxmemory 0 in", "--waive rollback-memory"])?;
     assert_all_run(&site, NEW)?;
 
     fs::rename(&hidden, server.file())?;
@@ -121,10 +124,7 @@ fn a_crashed_server_that_may_not_fit_stays_down_until_its_limit_is_lifted() -> R
     let mut site = deploy(CACHE, Hooks::All)?;
     site.upgrade("start --to redis-8.0 --waive memory")?;
     outgrow_config(&site.nodes[0], "4gb")?;
-    site.nodes[0].crash()?;
-    site.sidecars.clear();
-    site.start_sidecar(0)?;
-    wait_for(SYNC_TIME_MAX, || Ok(site.status().ok()))?.context("the sidecar doesn't start")?;
+    crash_with_sidecar(&mut site)?;
 
     let server = &site.nodes[0];
     assert_fails_with(site.segue(0, ROLLBACK), &["set maxmemory 0", "--waive rollback-memory"])?;
@@ -174,5 +174,37 @@ fn a_log_that_was_turned_off_does_not_hide_a_newer_snapshot() -> Result<()> {
             "{hooks:?}: {said}"
         );
     }
+    Ok(())
+}
+
+#[test]
+fn a_snapshot_with_an_unsaved_name_is_converted_and_loaded() -> Result<()> {
+    for (hooks, crashes) in [(Hooks::All, false), (Hooks::All, true), (Hooks::SetAside, true)] {
+        let site = deploy("save 900 1\nenable-protected-configs yes\n", hooks)?;
+        let server = &site.nodes[0];
+        site.upgrade("start --to redis-8.0")?;
+        let commands = ["SET kept old", "SAVE", "CONFIG SET dbfilename new.rdb"];
+        commands.iter().try_for_each(|command| server.ask::<()>(command))?;
+        sleep(SETTINGS_TIME);
+        ["SET kept new", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
+        if crashes {
+            server.crash()?;
+        }
+        site.segue(0, ROLLBACK)?;
+        assert_eq!(server.ask::<String>("GET kept")?, "new", "{hooks:?}, {crashes}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_log_that_was_turned_on_is_loaded_although_the_sidecar_has_restarted() -> Result<()> {
+    let mut site = deploy("save 900 1\n", Hooks::All)?;
+    site.upgrade("start --to redis-8.0")?;
+    site.nodes[0].ask::<()>("CONFIG SET appendonly yes")?;
+    sleep(POLLS_TIME);
+    site.nodes[0].ask::<()>("SET kept 1")?;
+    crash_with_sidecar(&mut site)?;
+    site.segue(0, ROLLBACK)?;
+    assert_eq!(site.nodes[0].ask::<Option<u8>>("GET kept")?, Some(1));
     Ok(())
 }

@@ -7,24 +7,68 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use segue_store::failure::StoredData;
+use segue_store::failure::{PolledFiles, StoredData};
 
 use super::{
-    DataFiles, header,
+    ConfigFiles, DataFiles, header, path_of,
     second_names::{Fallback, link_all},
 };
 
-/// What is known about a failed server's `appendonly`, apart from its files.
-pub(crate) struct LogEvidence {
-    /// Its value at the sidecar's last poll.
-    pub polled: Option<bool>,
-    /// Its value in the config file.
-    pub configured: Option<bool>,
-    /// When [`DataFiles::appends`] was recorded.
+/// What may be newer than the record of a stopped server's files.
+pub(crate) struct FileEvidence<'a> {
+    pub config: Option<&'a ConfigFiles>,
+    /// The `dbfilename` in that config at the time of the record. The command line may have overridden it.
+    pub configured_name: Option<&'a [u8]>,
     pub recorded_at: Option<SystemTime>,
+    pub polled: &'a PolledFiles,
+}
+
+/// What is known about a failed server's `appendonly`, apart from its files.
+struct LogEvidence {
+    /// Its value at the sidecar's last poll.
+    polled: Option<bool>,
+    /// Its value in the config file.
+    configured: Option<bool>,
+    /// When it was last seen, in that poll or else in the record.
+    seen_at: Option<SystemTime>,
+}
+
+impl FileEvidence<'_> {
+    fn of_log(&self) -> LogEvidence {
+        let config = self.config.filter(|config| config.value("appendonly").is_some());
+        let configured = config.map(|config| config.is_on("appendonly"));
+        // A `CONFIG REWRITE` may have followed the last poll.
+        let edited_at = config.and_then(|config| fs::metadata(config.main()).ok()?.modified().ok());
+        let is_superseded = configured != self.polled.used_log && edited_at > self.polled.at;
+        let polled = self.polled.used_log.filter(|_| !is_superseded);
+        LogEvidence { polled, configured, seen_at: polled.and(self.polled.at).or(self.recorded_at) }
+    }
+
+    /// Returns the names that the snapshot may have got since the record.
+    fn snapshot_names(&self) -> impl Iterator<Item = PathBuf> {
+        let configured = self.config.and_then(|config| config.value("dbfilename"));
+        let changed = configured.filter(|name| self.configured_name != Some(name));
+        let names =
+            changed.into_iter().chain(self.polled.snapshot.clone()).map(|name| path_of(&name).to_owned());
+        // A request to the host's helper must not lead outside the server's directory.
+        names.filter(|name| name.file_name() == Some(name.as_os_str()))
+    }
 }
 
 impl DataFiles {
+    /// Returns the files with the newest data, which may have changed since these were recorded. `appends` is set if those are the
+    /// append-only files.
+    pub(crate) fn newest(&self, dir: &Path, evidence: &FileEvidence<'_>) -> Self {
+        let mut newest = self.clone();
+        for name in evidence.snapshot_names() {
+            if newest.has_later_snapshot(dir, &name) {
+                newest.snapshot = name;
+            }
+        }
+        newest.appends = newest.is_log_in_use(dir, &evidence.of_log());
+        newest
+    }
+
     /// Describes the files in `dir` that have the newest data.
     ///
     /// # Errors
@@ -48,13 +92,12 @@ impl DataFiles {
     }
 
     /// Returns whether the append-only files have the newest data, although `appendonly` may have changed since it was recorded.
-    pub(crate) fn is_log_in_use(&self, dir: &Path, evidence: &LogEvidence) -> bool {
+    fn is_log_in_use(&self, dir: &Path, evidence: &LogEvidence) -> bool {
         let appended_at = self.appended_at(dir);
         // A conversion preserves the time in the snapshot's header.
         let is_outdated = saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > appended_at);
-        // A leftover can have any time, so that counts only if the sidecar doesn't know better.
-        let is_written_since =
-            evidence.polled.is_none() && evidence.recorded_at.is_some_and(|at| appended_at > at);
+        // A leftover can have any time before that.
+        let is_written_since = evidence.seen_at.is_some_and(|at| appended_at > at);
         let has_later_writes =
             (self.appends || is_written_since) && !is_outdated && !self.log_parts(dir).is_empty();
         let is_on = match evidence.polled {
@@ -110,11 +153,12 @@ mod tests {
         const YES: Option<bool> = Some(true);
         const NO: Option<bool> = Some(false);
         let at_minute = |minute: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(60 * minute);
-        // The record is from minute 5.
+        // The record is from minute 5, and any poll from minute 10.
         for (appends, polled, configured, [saved, appended], is_in_use, case) in [
             (false, YES, None, [9, 8], true, "turned on, and saved since"),
             (false, None, None, [1, 8], true, "turned on, and the sidecar has restarted"),
             (false, NO, NO, [1, 8], false, "a leftover that was copied"),
+            (false, NO, NO, [1, 11], true, "turned on after the last poll"),
             (false, None, YES, [1, 2], false, "a leftover"),
             (true, NO, YES, [9, 8], false, "turned off, and saved since"),
             (true, None, NO, [9, 8], false, "likewise, and the sidecar has restarted"),
@@ -128,8 +172,44 @@ mod tests {
                 fs::File::open(file).unwrap().set_modified(at_minute(minute)).unwrap();
             }
             let files = DataFiles { appends, ..DataFiles::of(&Settings::new()) };
-            let evidence = LogEvidence { polled, configured, recorded_at: Some(at_minute(5)) };
+            let evidence = LogEvidence {
+                polled,
+                configured,
+                seen_at: Some(at_minute(if polled.is_some() { 10 } else { 5 })),
+            };
             assert_eq!(files.is_log_in_use(dir.path(), &evidence), is_in_use, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_config_overrides_the_last_poll_only_if_it_is_newer() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("redis.conf"), "appendonly no\n").unwrap();
+        let config = ConfigFiles::read("redis.conf".as_ref(), dir.path()).unwrap();
+        let minute = Duration::from_mins(1);
+        for (at, expected) in [(SystemTime::now() - minute, None), (SystemTime::now() + minute, Some(true))] {
+            let polled = &PolledFiles { used_log: Some(true), snapshot: None, at: Some(at) };
+            let evidence =
+                FileEvidence { config: Some(&config), configured_name: None, recorded_at: None, polled };
+            assert_eq!(evidence.of_log().polled, expected);
+        }
+    }
+
+    #[test]
+    fn a_polled_snapshot_counts_only_if_it_is_in_the_directory_and_newer() {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, saved_s) in [("older.rdb", 1), ("dump.rdb", 2), ("newer.rdb", 3)] {
+            let file = fs::File::create(dir.path().join(name)).unwrap();
+            file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(saved_s)).unwrap();
+        }
+        let newest = |name: &str| {
+            let polled = &PolledFiles { snapshot: Some(name.into()), ..PolledFiles::default() };
+            let evidence = FileEvidence { config: None, configured_name: None, recorded_at: None, polled };
+            DataFiles::of(&Settings::new()).newest(dir.path(), &evidence).snapshot
+        };
+        assert_eq!(newest("newer.rdb"), Path::new("newer.rdb"));
+        for name in ["older.rdb", "missing.rdb", dir.path().join("newer.rdb").to_str().unwrap()] {
+            assert_eq!(newest(name), Path::new("dump.rdb"), "{name}");
         }
     }
 

@@ -47,24 +47,27 @@ impl Vitals<'_> {
         }
         lacking
     }
-}
 
-/// Passes `config` with the `lacking` settings to `write`, if there are any.
-pub fn align(
-    config: &ConfigFiles,
-    lacking: &Settings,
-    write: impl FnOnce(&ConfigFiles) -> Result<()>,
-) -> Alignment {
-    let mut edited = config.clone();
-    lacking.iter().for_each(|(name, value)| edited.set_value(name, value));
-    let obstacle = if lacking.is_empty() { None } else { write(&edited).err() };
-    let effective = if obstacle.is_some() { config } else { &edited };
-    let line = |(name, value): (&String, &Vec<u8>)| format!("{name} {}", String::from_utf8_lossy(value));
-    Alignment {
-        lines: lacking.iter().map(line).collect(),
-        obstacle: obstacle.map(|why| format!("{why:#}")),
-        limit: configured_limit(effective),
-        loads_log: effective.is_on("appendonly"),
+    /// Passes `config` with the `lacking` settings to `write`, if there are any.
+    pub fn align(
+        &self,
+        config: &ConfigFiles,
+        lacking: &Settings,
+        write: impl FnOnce(&ConfigFiles) -> Result<()>,
+    ) -> Alignment {
+        let mut edited = config.clone();
+        lacking.iter().for_each(|(name, value)| edited.set_value(name, value));
+        let obstacle = if lacking.is_empty() { None } else { write(&edited).err() };
+        let effective = if obstacle.is_some() { config } else { &edited };
+        let line = |(name, value): (&String, &Vec<u8>)| format!("{name} {}", String::from_utf8_lossy(value));
+        Alignment {
+            lines: lacking.iter().map(line).collect(),
+            obstacle: obstacle.map(|why| format!("{why:#}")),
+            limit: configured_limit(effective),
+            loads_log: effective.is_on("appendonly"),
+            snapshot: self.data.snapshot.to_string_lossy().into_owned(),
+            is_presumed: false,
+        }
     }
 }
 
@@ -131,7 +134,7 @@ mod tests {
     fn aligned(vitals: &Vitals<'_>, text: &str, write: fn(&ConfigFiles) -> Result<()>) -> Alignment {
         fs::write(vitals.dir.join("redis.conf"), text).unwrap();
         let config = ConfigFiles::read("redis.conf".as_ref(), vitals.dir).unwrap();
-        align(&config, &vitals.lacking_in(&config), write)
+        vitals.align(&config, &vitals.lacking_in(&config), write)
     }
 
     #[test]

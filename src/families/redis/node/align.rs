@@ -4,7 +4,7 @@ use anyhow::Result;
 use segue_store::failure::AlignMode;
 
 use super::{Node, server::ServerFiles};
-use crate::files::vital::{self, Vitals};
+use crate::files::vital::Vitals;
 
 impl Node<'_> {
     pub(super) async fn align_config(&self, mode: AlignMode) -> Result<()> {
@@ -15,14 +15,14 @@ impl Node<'_> {
             }
             AlignMode::Edit { newest } => {
                 let record = self.record().await?;
-                (record.server()?.clone(), record.data, newest)
+                (record.server()?.clone(), self.newest_files(&record)?, newest)
             }
         };
         let ServerFiles { config, acl } = server.read()?;
         let vitals =
             Vitals { dir: &server.dir, data: &data, newest, limit: self.request.memory_limit.as_ref() };
         let lacking = server.service.account.run(|| Ok(vitals.lacking_in(&config)))?;
-        self.reporter.aligned(vital::align(&config, &lacking, |edited| {
+        self.reporter.aligned(vitals.align(&config, &lacking, |edited| {
             let files = ServerFiles { config: edited.clone(), acl };
             if mode == AlignMode::Trial { server.check_write(files, false) } else { server.write(&files) }
         }));

@@ -135,8 +135,10 @@ impl Node<'_> {
         } else {
             "run segue upgrade rollback --waive rollback-memory"
         };
-        let message =
-            format!("{}; to accept that, {consent}; the server's data is intact", concern.message());
+        let message = format!(
+            "{}; after raising maxmemory in the server's config, run segue upgrade resume; to accept the risk, {consent}; the server's data is intact",
+            concern.message()
+        );
         if estimator.usage.evicts && estimator.usage.limit_bytes.is_some() {
             bail!(MayEvict(message));
         }

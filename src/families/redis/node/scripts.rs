@@ -16,7 +16,7 @@ use segue_hosts::{
     account::Account,
     command,
     helper::Reporter,
-    hooks::{CONVERT, STORE_VARIABLE},
+    hooks::{CONVERT, SNAPSHOT_VARIABLE, STORE_VARIABLE},
     packages::Packages,
     process::{Process, is_listened_at},
     supervisor::Entry,
@@ -285,7 +285,10 @@ fn set_aside(release: &Release, dir: &Path) -> Result<()> {
 }
 
 fn convert_only_copy(release: &Release, dir: &Path) -> Result<()> {
-    let mut data = DataFiles::found_in(dir, &Settings::new());
+    // An outdated snapshot may have the default name.
+    let snapshot = env::var(SNAPSHOT_VARIABLE).ok().filter(|name| dir.join(name).is_file());
+    let names = snapshot.map(|name| ("dbfilename".to_owned(), name.into_bytes()));
+    let mut data = DataFiles::found_in(dir, &Settings::from_iter(names));
     let reporter = Reporter::plain();
     if !data.exist(dir) {
         reporter.note(format!("there is nothing to convert in {}", dir.display()));

@@ -12,7 +12,7 @@ use super::{
     record::Record,
     server::{Server, ServerFiles},
 };
-use crate::files::{DataFiles, LogEvidence, path_of, vital::lacking_limit};
+use crate::files::{DataFiles, FileEvidence, path_of, vital::lacking_limit};
 
 impl Node<'_> {
     /// Returns the files with the newest data. `appends` is set if those are the append-only files.
@@ -20,25 +20,18 @@ impl Node<'_> {
         let server = record.server()?;
         let config = server.read().ok().map(|files| files.config);
         let examined = record.examined.as_ref();
-        let configured_name = config.as_ref().and_then(|config| config.value("dbfilename"));
-        let changed_name =
-            configured_name.filter(|name| examined.is_some_and(|it| it.dbfilename.as_ref() != Some(name)));
-        let evidence = LogEvidence {
-            polled: self.request.used_log,
-            configured: config.filter(|it| it.value("appendonly").is_some()).map(|it| it.is_on("appendonly")),
+        let present_name = config.as_ref().and_then(|config| config.value("dbfilename"));
+        let evidence = FileEvidence {
+            // Without the earlier value, a name in the config may be one that the command line overrides.
+            configured_name: match examined {
+                Some(examined) => examined.dbfilename.as_deref(),
+                None => present_name.as_deref(),
+            },
+            config: config.as_ref(),
             recorded_at: examined.map(|examined| examined.at),
+            polled: &self.request.polled,
         };
-        let Server { dir, service, .. } = server;
-        service.account.run(|| {
-            let mut data = record.data.clone();
-            if let Some(name) =
-                changed_name.as_deref().map(path_of).filter(|name| data.has_later_snapshot(dir, name))
-            {
-                data.snapshot = name.to_owned();
-            }
-            data.appends = data.is_log_in_use(dir, &evidence);
-            Ok(data)
-        })
+        server.service.account.run(|| Ok(record.data.newest(&server.dir, &evidence)))
     }
 
     /// Has the next start load the newest files, with the last memory limit. That goes for the new release too, which is started
@@ -53,11 +46,12 @@ impl Node<'_> {
 
         let newest = self.newest_files(record)?;
         let limit = self.request.memory_limit.as_ref();
-        for (name, value) in lacking_settings(&present, &newest, limit) {
+        for (name, value) in lacking_settings(&present, &record.data, &newest, limit) {
             present.config.set_value(&name, &value);
         }
         server.write(&present)?;
-        record.old.changes.add(lacking_settings(&rolled_back, &newest, limit), &present, &record.edits);
+        let lacking = lacking_settings(&rolled_back, &record.data, &newest, limit);
+        record.old.changes.add(lacking, &present, &record.edits);
 
         let is_configured = [&present, &rolled_back].iter().any(|files| files.config.is_on("appendonly"));
         let appends = newest.appends || is_configured || record.data.appends;
@@ -72,14 +66,21 @@ impl Node<'_> {
     }
 }
 
-/// Returns the settings that `files` need in order to load `data`, and not to evict it.
-fn lacking_settings(files: &ServerFiles, data: &DataFiles, limit: Option<&MemoryLimit>) -> Settings {
+/// Returns the settings that `files` need in order to load `data`, and not to evict it. A `recorded` name that they lack comes from
+/// the command line, or is the default.
+fn lacking_settings(
+    files: &ServerFiles,
+    recorded: &DataFiles,
+    data: &DataFiles,
+    limit: Option<&MemoryLimit>,
+) -> Settings {
     let config = &files.config;
     let mut lacking = Settings::new();
     if data.appends && !config.is_on("appendonly") {
         lacking.insert("appendonly".to_owned(), "yes".into());
     }
-    if config.value("dbfilename").is_some_and(|name| path_of(&name) != data.snapshot) {
+    let configured_name = config.value("dbfilename");
+    if configured_name.as_deref().map_or(&*recorded.snapshot, path_of) != data.snapshot {
         lacking.insert("dbfilename".to_owned(), data.snapshot.as_os_str().as_bytes().into());
     }
     lacking.extend(limit.into_iter().flat_map(|limit| lacking_limit(config, limit)));

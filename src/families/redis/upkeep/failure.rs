@@ -3,7 +3,7 @@
 use std::{
     io::ErrorKind,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use anyhow::Context;
@@ -13,16 +13,21 @@ use segue_base::{net::is_own_ip, tls::TlsError};
 use segue_hosts::process::Process;
 use segue_store::{
     driver::DriverError,
-    failure::{AlignMode, Alignment, FailureControl, LastKnown, MemoryLimit, Presence, StoredData},
+    failure::{
+        AlignMode, Alignment, FailureControl, FileClues, LastKnown, MemoryLimit, Presence, StoredData,
+    },
     upkeep::Settings,
 };
 use tokio::{net::lookup_host, task::spawn_blocking, time::sleep};
 
-use super::{own_config, set};
+use super::{
+    own_files::{self, OwnFiles},
+    set,
+};
 use crate::{
     RedisDriver,
     connection::{Connection, StoreError, pool, reply::ReplyKind},
-    files::{DataFiles, LogEvidence, path_of, role_file, vital},
+    files::{DataFiles, role_file, vital},
     info::Info,
     server::effective::{config_command, read_settings},
 };
@@ -46,8 +51,6 @@ const SAVE_POLL_PERIOD: Duration = Duration::from_millis(100);
 pub struct PersistenceWatch {
     run_id: String,
     known: Option<LastKnown>,
-    /// The limit that the process was first seen with, which is the best guess at an unreadable config.
-    first_limit: Option<MemoryLimit>,
     /// Whether the process has had a complete log as a master. A later rewrite leaves that intact, even if it fails.
     has_established_log: bool,
     online_replicas: usize,
@@ -83,12 +86,14 @@ impl PersistenceWatch {
         let written_until = self.observe_writes(info, status.offset);
         let memory_limit =
             info.get("maxmemory_policy").map(|policy| vital::memory_limit(info.number("maxmemory"), policy));
-        self.first_limit = self.first_limit.take().or_else(|| memory_limit.clone());
+        let first_limit = self.known.as_ref().map_or(&memory_limit, |known| &known.first_limit).clone();
         self.known = Some(LastKnown {
             keys: info.keys(),
             expiring_keys: info.expiring_keys().saturating_add(info.keys_with_expiring_fields()),
             used_bytes: info.number("used_memory"),
             memory_limit,
+            first_limit,
+            seen_at: Some(SystemTime::now()),
             has_current_log,
             log_bytes: info.number("aof_current_size"),
             log_marks,
@@ -153,18 +158,12 @@ impl FailureControl for RedisDriver {
         self.persistence.lock().known.clone()
     }
 
-    async fn examine_files(&self, settings: &Settings) -> Result<StoredData, DriverError> {
-        // The log may have been turned on or off since the settings were recorded.
-        let polled = self.last_known().and_then(|known| known.used_log());
-        let evidence = LogEvidence { polled, configured: None, recorded_at: None };
-        let examine = move |files: &DataFiles, dir: &Path| {
-            DataFiles { appends: files.is_log_in_use(dir, &evidence), ..files.clone() }.examine(dir)
-        };
-        on_files(settings, examine).await
+    async fn examine_files(&self, clues: FileClues) -> Result<StoredData, DriverError> {
+        on_files(clues, DataFiles::examine).await
     }
 
-    async fn keep_newer_files(&self, settings: &Settings) -> Result<Option<PathBuf>, DriverError> {
-        on_files(settings, DataFiles::keep).await
+    async fn keep_newer_files(&self, clues: FileClues) -> Result<Option<PathBuf>, DriverError> {
+        on_files(clues, DataFiles::keep).await
     }
 
     async fn save(&self) -> Result<(), DriverError> {
@@ -206,15 +205,8 @@ impl FailureControl for RedisDriver {
         role_file::park_stopped(config_file, settings).map_err(|why| DriverError::Failed(format!("{why:#}")))
     }
 
-    fn align_config(
-        &self,
-        mode: AlignMode,
-        config_file: Option<&Path>,
-        settings: &Settings,
-        limit: Option<&MemoryLimit>,
-    ) -> Alignment {
-        let first_limit = self.persistence.lock().first_limit.clone();
-        own_config::align(mode, config_file, settings, limit, first_limit.as_ref())
+    fn align_config(&self, mode: AlignMode, clues: &FileClues, limit: Option<&MemoryLimit>) -> Alignment {
+        own_files::align(mode, clues, limit)
     }
 
     async fn bar_promotion(&self) -> Result<(), DriverError> {
@@ -269,13 +261,14 @@ fn presence_after(error: &StoreError) -> Presence {
 }
 
 async fn on_files<T: Send + 'static>(
-    settings: &Settings,
-    work: impl FnOnce(&DataFiles, &Path) -> anyhow::Result<T> + Send + 'static,
+    clues: FileClues,
+    work: fn(&DataFiles, &Path) -> anyhow::Result<T>,
 ) -> Result<T, DriverError> {
-    let (files, dir) = (DataFiles::of(settings), settings.get("dir").map(|dir| path_of(dir).to_owned()));
-    let done = async {
-        spawn_blocking(move || work(&files, &dir.context("the server's directory is unknown")?)).await?
+    let locate_and_work = move || {
+        let OwnFiles { dir, data, .. } = OwnFiles::locate(&clues);
+        work(&data, &dir.context("the server's directory is unknown")?)
     };
+    let done = async { spawn_blocking(locate_and_work).await? };
     done.await.map_err(|why| DriverError::Failed(format!("{why:#}")))
 }
 

@@ -6,7 +6,7 @@ pub(crate) mod failure;
 pub(crate) mod health;
 mod hooked_stop;
 mod outside_replicas;
-mod own_config;
+mod own_files;
 mod readiness;
 
 use std::{

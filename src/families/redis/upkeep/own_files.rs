@@ -1,0 +1,109 @@
+//! Finds a stopped server's files and edits its config with the sidecar's own rights, where there is no helper.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use segue_hosts::account::Account;
+use segue_store::failure::{AlignMode, Alignment, FileClues, MemoryLimit};
+
+use crate::files::{
+    ConfigFiles, DataFiles, FileEvidence, path_of, role_file,
+    vital::{self, Vitals},
+};
+
+pub struct OwnFiles {
+    config: Result<ConfigFiles>,
+    pub dir: Option<PathBuf>,
+    /// The files with the newest data.
+    pub data: DataFiles,
+}
+
+impl OwnFiles {
+    pub fn locate(clues: &FileClues) -> Self {
+        let FileClues { settings, recorded_at, config_file, polled, .. } = clues;
+        let main = config_file.as_deref().context("the sidecar finds no config file of the server");
+        let config = main.and_then(|main| role_file::read_from(main, settings));
+        let mut data = DataFiles::of(settings);
+        let dir = match (settings.get("dir"), &config) {
+            (Some(dir), _) => Some(path_of(dir).to_owned()),
+            // Without `CONFIG`, only the file has the directory and the names.
+            (None, Ok(config)) if config.value("dir").is_some_and(|dir| path_of(&dir).is_absolute()) => {
+                data = DataFiles { appends: data.appends, ..vital::configured_files(config) };
+                Some(config.dir.clone())
+            }
+            (None, _) => None,
+        };
+        if let Some(dir) = &dir {
+            let evidence = FileEvidence {
+                config: config.as_ref().ok(),
+                configured_name: None,
+                recorded_at: *recorded_at,
+                polled,
+            };
+            data = data.newest(dir, &evidence);
+        }
+        Self { config, dir, data }
+    }
+}
+
+/// See [`FailureControl::align_config`](segue_store::failure::FailureControl::align_config).
+pub fn align(mode: AlignMode, clues: &FileClues, limit: Option<&MemoryLimit>) -> Alignment {
+    let OwnFiles { config, dir, data } = OwnFiles::locate(clues);
+    let newest = match mode {
+        AlignMode::Edit { newest } if dir.is_some() => newest,
+        _ => None,
+    };
+    let dir = dir.unwrap_or_else(|| "/".into());
+    let vitals = Vitals { dir: &dir, data: &data, newest, limit };
+    match config {
+        Ok(config) => vitals.align(&config, &vitals.lacking_in(&config), |edited| write(mode, edited)),
+        Err(why) => {
+            let config = presumed_config(&dir, clues);
+            Alignment {
+                is_presumed: true,
+                ..vitals.align(&config, &vitals.lacking_in(&config), |_| Err(why))
+            }
+        }
+    }
+}
+
+fn write(mode: AlignMode, config: &ConfigFiles) -> Result<()> {
+    match mode {
+        AlignMode::Trial => Account::own().check_replace(config.main(), false),
+        AlignMode::Edit { .. } => role_file::replace_changed(config, &Account::own(), false),
+    }
+}
+
+/// Returns a stand-in for a config that can't be read.
+fn presumed_config(dir: &Path, FileClues { settings, first_limit, .. }: &FileClues) -> ConfigFiles {
+    let mut config = ConfigFiles::none(dir);
+    for name in ["appendonly", "dbfilename", "maxmemory", "maxmemory-policy"] {
+        if let Some(value) = settings.get(name) {
+            config.set_value(name, value);
+        }
+    }
+    if let Some(MemoryLimit { bytes, policy, .. }) = first_limit {
+        config.set_value("maxmemory", bytes.to_string().as_bytes());
+        config.set_value("maxmemory-policy", policy.as_bytes());
+    }
+    config
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_config_is_an_obstacle_only_if_the_limit_was_seen_to_change() {
+        let (first, raised) =
+            (vital::memory_limit(10, "allkeys-lru"), vital::memory_limit(20, "allkeys-lru"));
+        let try_with = |first: &MemoryLimit| {
+            let clues = FileClues { first_limit: Some(first.clone()), ..FileClues::default() };
+            align(AlignMode::Trial, &clues, Some(&raised))
+        };
+        assert_eq!(try_with(&raised).obstacle, None);
+        let alignment = try_with(&first);
+        assert!(alignment.obstacle.is_some() && alignment.is_presumed);
+        assert_eq!((alignment.limit, alignment.lines), (first.clone(), vec!["maxmemory 20".to_owned()]));
+    }
+}
