@@ -111,7 +111,12 @@ async fn stricter_limit(subject: &Subject<'_>, server: &Server<'_>) -> Option<Fi
     let is_at_risk = server.has_only_copy() && !upgrade.hooks.set_aside.is_built_in();
     let upkeep = server.driver.setup().upkeep().filter(|_| is_at_risk)?;
     let last_limit = upkeep.last_known().and_then(|known| known.memory_limit);
-    StartConfig { host, upgrade, upkeep, last_limit }.judge_running(None, CauseCode::MEMORY).await
+    let config = StartConfig { host, upgrade, upkeep, last_limit };
+    let alignment = config.trial(None).await;
+    match config.stricter_limit(&alignment, CauseCode::MEMORY) {
+        None => config.unread_config(&alignment).await,
+        finding => finding,
+    }
 }
 
 /// Returns the evidence that needs no snapshot, except in the preflight, which assesses the one that it saves.

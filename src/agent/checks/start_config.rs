@@ -20,13 +20,8 @@ pub struct StartConfig<'a> {
 }
 
 impl StartConfig<'_> {
-    /// Finds out whether the running server would evict keys at its next start because of its config. `waiver` accepts that.
-    /// `first_limit` is the one with which it has started, if that was recorded.
-    pub async fn judge_running(
-        &self,
-        first_limit: Option<MemoryLimit>,
-        waiver: CauseCode,
-    ) -> Option<Finding> {
+    /// Finds out how the running server would start. `first_limit` is the one with which it has started, if that was recorded.
+    pub async fn trial(&self, first_limit: Option<MemoryLimit>) -> Alignment {
         let clues = FileClues {
             settings: self.upkeep.settings().await.unwrap_or_default(),
             config_file: self.upkeep.config_file().await,
@@ -34,12 +29,19 @@ impl StartConfig<'_> {
             ..FileClues::default()
         };
         let request = Request::outside_upgrade(Task::AlignConfig(AlignMode::Trial), None);
-        let alignment = self.align(AlignMode::Trial, request, &clues).await;
-        let doubt = || {
-            let text = "Segue can't read the server's config, and the server would evict keys as it starts if that has a lower maxmemory than it runs with";
-            Finding::note(text).with_remedy("compare the two, or let the sidecar's user read that file")
-        };
-        self.stricter_limit(&alignment, waiver).or_else(|| alignment.is_presumed.then(doubt))
+        self.align(AlignMode::Trial, request, &clues).await
+    }
+
+    /// Reports a config that can't be read before an upgrade, when no start may have been observed yet.
+    pub async fn unread_config(&self, alignment: &Alignment) -> Option<Finding> {
+        self.wanted_limit().filter(|_| alignment.is_presumed)?;
+        let text = "Segue can't read the server's config, and the server would evict keys as it starts if that has a lower maxmemory \
+                    than it runs with";
+        // An eviction policy without a limit suggests that the limit was lifted at run time.
+        let is_suspect =
+            self.upkeep.usage(None).await.is_ok_and(|usage| usage.evicts && usage.limit_bytes.is_none());
+        let finding = if is_suspect { Finding::harm(CauseCode::MEMORY, text) } else { Finding::note(text) };
+        Some(finding.with_remedy("let the sidecar's user read that file"))
     }
 
     /// Aligns the config through the host's helper, which gets the `request`. If there is none, or it can't read the config, the

@@ -7,7 +7,6 @@ use segue_store::{
     cause::{Cause, StepError},
     driver::StoreStatus,
     failure::{AlignMode, Alignment, FileKind, MemoryLimit, Presence},
-    finding::Severity,
     upkeep::Upkeep,
 };
 use segue_upgrade::rollback::{
@@ -39,13 +38,8 @@ impl StepContext<'_> {
         };
         let config = self.start_config(upkeep, polled_limit(upkeep));
         let first_limit = self.old_store().and_then(|old| old.clues(self.node).first_limit);
-        match config.judge_running(first_limit, self.memory_code()).await {
-            Some(finding) if finding.severity == Severity::Harm => {
-                Err(self.memory_refusal(&finding.message()))
-            }
-            // The preflight has shown a mere doubt.
-            _ => Ok(()),
-        }
+        let finding = config.stricter_limit(&config.trial(first_limit).await, self.memory_code());
+        finding.map_or(Ok(()), |finding| Err(self.memory_refusal(&finding.message())))
     }
 
     /// Edits the stopped server's config, and records its newest snapshot for the `set_aside` hook. Any refusal is left to the start,

@@ -120,6 +120,18 @@ fn a_config_that_the_sidecar_cannot_correct_is_refused_before_the_stop() -> Resu
 }
 
 #[test]
+fn an_unreadable_config_is_refused_if_its_limit_seems_to_have_been_lifted() -> Result<()> {
+    let site = deploy("maxmemory-policy allkeys-lru\n", Hooks::All)?;
+    let server = &site.nodes[0];
+    fs::remove_file(server.file())?;
+    for command in ["check --live --to redis-8.0", "upgrade start --to redis-8.0 --wait"] {
+        assert_fails_with(site.segue(0, command), &["can't read the server's config", "--waive memory"])?;
+    }
+    server.ask::<()>("CONFIG SET maxmemory-policy noeviction")?;
+    site.segue(0, "check --live --to redis-8.0").map(drop)
+}
+
+#[test]
 fn a_crashed_server_that_may_not_fit_stays_down_until_its_limit_is_lifted() -> Result<()> {
     let mut site = deploy(CACHE, Hooks::All)?;
     site.upgrade("start --to redis-8.0 --waive memory")?;
