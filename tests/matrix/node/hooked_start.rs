@@ -20,7 +20,7 @@ const ROLLBACK: &str = "upgrade rollback --wait --timeout 3m";
 enum Hooks {
     /// `[upgrade.host]` does all other steps.
     SetAside,
-    /// The sample hooks do every step, and the one that starts the server restores its old config.
+    /// The sample hooks do every step without a helper, and the one that starts the server restores its old config.
     All,
 }
 
@@ -45,16 +45,7 @@ fn deploy(config: &str, hooks: Hooks) -> Result<Site> {
     }
     let options: Vec<_> = lines.iter().flat_map(|hook| ["--hook", hook]).collect();
     site.init(&options, "restart_master_within = \"60s\"")?;
-    if hooks == Hooks::All {
-        site.reconfigure(without_helper)?;
-    }
     Ok(site)
-}
-
-fn without_helper(config: &str) -> String {
-    let mut tables: toml::Table = config.parse().unwrap();
-    tables["upgrade"].as_table_mut().unwrap().remove("host");
-    tables.to_string()
 }
 
 /// Sets `maxmemory` at run time, and stores twice what [`CACHE`] allows.
