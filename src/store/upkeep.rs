@@ -117,8 +117,9 @@ pub trait Upkeep: FailureControl + HealthControl {
     /// Reads all of the local server's data, to find what another release couldn't hold.
     async fn read_data(&self, to: &Release) -> Reading;
 
-    /// Writes the server's current role to its config files, so that it keeps that role after a restart.
-    async fn persist_role(&self) -> Result<(), DriverError>;
+    /// Writes the server's current role to its config files, so that it keeps that role after a restart. That includes the
+    /// settings that it was given as a master, which differ from those `before` the upgrade.
+    async fn persist_role(&self, before: &Settings) -> Result<(), DriverError>;
 
     /// Judges whether [`Upkeep::stop_only_copy`] can succeed, and changes nothing. A server that isn't running has nothing to lose.
     async fn check_only_copy(&self, restart: &Restart<'_>) -> Option<Finding>;

@@ -233,7 +233,7 @@ impl Upkeep for Handle {
         Ok(false)
     }
 
-    async fn persist_role(&self) -> Result<(), DriverError> {
+    async fn persist_role(&self, _: &Settings) -> Result<(), DriverError> {
         Ok(())
     }
 

@@ -56,7 +56,10 @@ pub struct OldStore {
     /// values.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub(crate) settings: Settings,
-    /// Its memory limit at that time.
+    /// The values from before the upgrade that have been replaced there.
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    replaced: Settings,
+    /// Its memory limit when it was last stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) memory_limit: Option<MemoryLimit>,
     /// That time, on the host's clock.
@@ -99,6 +102,21 @@ impl OldStore {
         self.stopped_by == Some(stop.step)
     }
 
+    fn merge(&mut self, present: Settings) {
+        for (name, value) in present {
+            if let Some(earlier) =
+                self.settings.insert(name.clone(), value.clone()).filter(|earlier| *earlier != value)
+            {
+                self.replaced.entry(name).or_insert(earlier);
+            }
+        }
+    }
+
+    pub(super) fn settings_before_upgrade(mut self) -> Settings {
+        self.settings.append(&mut self.replaced);
+        self.settings
+    }
+
     pub(crate) fn clues(self, node: &Node) -> FileClues {
         let Self { settings, recorded_at, config_file, first_limit, .. } = self;
         let first_limit = first_limit.or_else(|| node.upkeep()?.last_known()?.first_limit);
@@ -138,7 +156,7 @@ impl StepContext<'_> {
     pub(super) async fn record_settings(&self, mut old: OldStore, run: &mut StepRun<'_>) {
         match OptionFuture::from(self.node.upkeep().map(|upkeep| upkeep.settings())).await.transpose() {
             Ok(settings) => {
-                old.settings.extend(settings.into_iter().flatten());
+                old.merge(settings.unwrap_or_default());
                 old.may_be_outdated = false;
             }
             Err(error) => run.output.push(format!("the server's settings are not compared: {error}")),
@@ -292,6 +310,15 @@ impl StepContext<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_settings_from_before_the_upgrade_outlast_later_readings() {
+        let timeout = |value: &str| Settings::from([("timeout".to_owned(), value.into())]);
+        let mut old = OldStore::default();
+        ["1", "2", "3"].into_iter().for_each(|value| old.merge(timeout(value)));
+        assert_eq!(old.settings, timeout("3"));
+        assert_eq!(old.settings_before_upgrade(), timeout("1"));
+    }
 
     #[test]
     fn a_record_keeps_its_form_and_is_void_in_another_transaction() {

@@ -5,7 +5,11 @@ use std::time::{Duration, Instant};
 use segue_config::Config;
 use segue_core::PeerName;
 use segue_hosts::helper::{Event, Request, Task};
-use segue_store::{cause::DriverError, failure::MemoryLimit, upkeep::Upkeep};
+use segue_store::{
+    cause::DriverError,
+    failure::MemoryLimit,
+    upkeep::{Settings, Upkeep},
+};
 use segue_upgrade::transaction::{Phase, Transaction};
 
 use super::old_store::OldStore;
@@ -173,7 +177,7 @@ impl Keeper<'_> {
                     .run_task(helper, Request::outside_upgrade(Task::PersistRole, None), &mut drop)
                     .await
             }
-            None => self.upkeep.persist_role().await.map_err(|error| error.to_string()),
+            None => self.upkeep.persist_role(&Settings::new()).await.map_err(|error| error.to_string()),
         };
         if let Err(error) = corrected {
             tracing::warn!(error, "check that the server's config file still stops writes when a save fails");
@@ -227,7 +231,11 @@ pub async fn finish(
             )
             .await
         }
-        None => upkeep.persist_role().await.map_err(|error| error.to_string()),
+        None => {
+            let before =
+                OldStore::read(&config.state.dir, transaction).map(OldStore::settings_before_upgrade);
+            upkeep.persist_role(&before.unwrap_or_default()).await.map_err(|error| error.to_string())
+        }
     }
 }
 

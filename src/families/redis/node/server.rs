@@ -29,8 +29,7 @@ use crate::{
     files::{ConfigFiles, DataFiles, Word, path_of, role_file},
     info::Info,
     server::effective::{Effective, PLACES, normalized},
-    switchover::promotion::COPIED,
-    upkeep::align_role,
+    upkeep::{align_copied, align_role},
 };
 
 /// Number of bytes to read from the end of a log, enough to hold a complete crash report.
@@ -432,12 +431,8 @@ impl Running {
     /// Has the next write of the files include the settings that this master was given for its clients. `before` are those that it
     /// had before the upgrade.
     pub fn keep_copied_settings(&mut self, before: &Settings) {
-        for (name, value) in self.settings_for_files() {
-            let is_copied = COPIED.contains(&&*name) && before.get(&name).is_some_and(|own| *own != value);
-            if is_copied && self.info.is_master() {
-                self.files.config.set_value(&name, &value);
-            }
-        }
+        let settings = self.settings_for_files();
+        align_copied(&mut self.files.config, &self.info, &settings, before);
     }
 
     /// See [`Store::write_role`](segue_store::control::Store::write_role).

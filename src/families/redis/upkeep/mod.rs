@@ -47,7 +47,7 @@ use crate::{
         effective::{self, config_command, differences, read_settings},
         replay,
     },
-    switchover::disconnect_from,
+    switchover::{disconnect_from, promotion::COPIED},
 };
 use failed_saves::STOPS_WRITES;
 pub use failure::PersistenceWatch;
@@ -336,13 +336,16 @@ impl Upkeep for RedisDriver {
         read.await.unwrap_or_else(|error| Reading::failed(format!("{error:#}")))
     }
 
-    async fn persist_role(&self) -> Result<(), DriverError> {
+    async fn persist_role(&self, before: &Settings) -> Result<(), DriverError> {
         let options = self.directory.own_options().await?;
         let mut own = connect(&options).await?;
         let info = own.info().await.map_err(not_yet(&options))?;
         let settings = self.settings().await?;
         let Some(main) = info.get("config_file").filter(|file| !file.is_empty()) else { return Ok(()) };
-        let align = |files: &mut ConfigFiles| align_role(files, &info, &settings, self.unsaved().has_login);
+        let align = |files: &mut ConfigFiles| {
+            align_role(files, &info, &settings, self.unsaved().has_login);
+            align_copied(files, &info, &settings, before);
+        };
         if role_file::edit(&mut own, info.is_master(), &settings, align).await.is_err()
             && !info.is_of_cluster()
         {
@@ -454,6 +457,17 @@ pub fn align_role(files: &mut ConfigFiles, info: &Info, settings: &Settings, has
     }
     if has_login {
         role_file::align_login(files, settings);
+    }
+}
+
+/// Saves the settings that a master was given for its clients. `before` are those that it had before the upgrade.
+pub fn align_copied(files: &mut ConfigFiles, info: &Info, settings: &Settings, before: &Settings) {
+    for name in COPIED.into_iter().filter(|_| info.is_master()) {
+        if let Some((value, own)) = settings.get(name).zip(before.get(name))
+            && value != own
+        {
+            files.set_value(name, value);
+        }
     }
 }
 
