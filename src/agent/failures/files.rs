@@ -42,7 +42,12 @@ pub async fn keep_running(
         node.while_saving(upkeep.save()).await.map_err(|error| error.to_string())?;
     }
     let recorded = || OldStore::read(&node.config().state.dir, transaction.id).map(|old| old.clues(node));
-    let present = upkeep.settings().await.ok().map(|settings| FileClues { settings, ..FileClues::default() });
+    let config_file = upkeep.config_file().await;
+    let present = upkeep.settings().await.ok().map(|settings| FileClues {
+        settings,
+        config_file,
+        ..FileClues::default()
+    });
     let directory = keep(node, upkeep, transaction, present.or_else(recorded)).await?;
     directory.ok_or_else(|| "the sidecar finds no data files in the server's directory".to_owned())
 }

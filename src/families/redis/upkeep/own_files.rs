@@ -26,8 +26,10 @@ impl OwnFiles {
         let mut data = DataFiles::of(settings);
         let dir = match (settings.get("dir"), &config) {
             (Some(dir), _) => Some(path_of(dir).to_owned()),
-            // Without `CONFIG`, only the file has the directory and the names.
-            (None, Ok(config)) if config.value("dir").is_some_and(|dir| path_of(&dir).is_absolute()) => {
+            // Without `CONFIG`, only the file has the directory and the names. If nothing is there, the command line overrides them.
+            (None, Ok(config))
+                if has_absolute_dir(config) && vital::configured_files(config).exist(&config.dir) =>
+            {
                 data = DataFiles { appends: data.appends, ..vital::configured_files(config) };
                 Some(config.dir.clone())
             }
@@ -44,6 +46,10 @@ impl OwnFiles {
         }
         Self { config, dir, data }
     }
+}
+
+fn has_absolute_dir(config: &ConfigFiles) -> bool {
+    config.value("dir").is_some_and(|dir| path_of(&dir).is_absolute())
 }
 
 /// See [`FailureControl::align_config`](segue_store::failure::FailureControl::align_config).
@@ -91,7 +97,22 @@ fn presumed_config(dir: &Path, FileClues { settings, first_limit, .. }: &FileClu
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
+
+    #[test]
+    fn a_directory_that_is_only_in_the_config_counts_if_it_has_the_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, main) = (dir.path().canonicalize().unwrap(), dir.path().join("redis.conf"));
+        fs::write(&main, format!("dir {}\ndbfilename shop.rdb\n", dir.display())).unwrap();
+        let clues = FileClues { config_file: Some(main), ..FileClues::default() };
+        assert_eq!(OwnFiles::locate(&clues).dir, None);
+
+        fs::write(dir.join("shop.rdb"), "REDIS0009").unwrap();
+        let found = OwnFiles::locate(&clues);
+        assert_eq!((found.dir, found.data.snapshot), (Some(dir), "shop.rdb".into()));
+    }
 
     #[test]
     fn an_unreadable_config_is_an_obstacle_only_if_the_limit_was_seen_to_change() {
