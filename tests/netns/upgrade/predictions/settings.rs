@@ -166,9 +166,10 @@ pub fn draw(case: &Case, rng: &mut Rng) -> Result<Vec<Setting>> {
             drawn.push(Setting { name: name.clone(), value, place: pick(rng, places), nodes });
         }
     }
-    // Such a master answers the newlines that a loading replica sends, which corrupts the stream, with or without Segue. In a
-    // file, the option only gets an upgrade refused.
-    let is_refused = |setting: &Setting| setting.place != Place::RunTime && case.means != Means::HandOver;
+    // Such a master answers the newlines that a loading replica sends, which corrupts the stream, with or without Segue. The
+    // option is therefore drawn only where it gets an upgrade refused. The built-in steps would restore it in the rollback instead.
+    let is_unknown_to_hooks = case.means == Means::SampleHooks && !case.new.starts_with("redis-6");
+    let is_refused = |setting: &Setting| setting.place != Place::RunTime && is_unknown_to_hooks;
     drawn.retain(|setting| setting.name != "gopher-enabled" || is_refused(setting));
     Ok(drawn)
 }
