@@ -176,9 +176,7 @@ impl Upkeep for RedisDriver {
                 return Err(not_yet(&options)(error));
             }
         }
-        let lost = differences(&changed, &self.settings().await?, ignored);
-        let (lost, restored) = changed.into_keys().partition(|name| lost.contains_key(name));
-        Ok(Restored { restored, lost })
+        Ok(restoration(changed, &self.settings().await?, ignored))
     }
 
     fn log_tail(&self, settings: &Settings) -> Option<String> {
@@ -483,6 +481,18 @@ fn saved_share(info: &Info, work: Work) -> Option<Activity> {
     })
 }
 
+/// Sorts the `wanted` settings by whether the server has them `now`.
+fn restoration(mut wanted: Settings, now: &Settings, ignored: &[String]) -> Restored {
+    // Valkey 8 has a larger default, which can't be undone without `CONFIG`, and only lets more replicas resume.
+    let backlog_of = |settings: &Settings| settings.get(BACKLOG).and_then(|value| bytes_of(value));
+    if backlog_of(now) > backlog_of(&wanted) {
+        wanted.remove(BACKLOG);
+    }
+    let lost = differences(&wanted, now, ignored);
+    let (lost, restored) = wanted.into_keys().partition(|name| lost.contains_key(name));
+    Restored { restored, lost }
+}
+
 fn restart_time(info: &Info) -> Duration {
     let ms = |count: u64, per_s: u64| Duration::from_millis(count / (per_s / 1000));
     RESTART_TIME_MIN
@@ -524,6 +534,16 @@ mod tests {
         assert_eq!(size("", 100, 4000), 1000);
         assert_eq!(size(&format!("maxmemory:{}", 120 * MIB), 100, 4000), 10);
         assert_eq!(size("redis_version:6.2.14", 100, 4000), 256);
+    }
+
+    #[test]
+    fn a_backlog_counts_as_lost_only_if_it_has_stayed_smaller() {
+        let backlog = |bytes: &str| Settings::from([(BACKLOG.to_owned(), bytes.into())]);
+        let counts = |now| {
+            let Restored { restored, lost } = restoration(backlog("20"), &backlog(now), &[]);
+            (restored.len(), lost.len())
+        };
+        assert_eq!(["3", "20", "100"].map(counts), [(0, 1), (1, 0), (0, 0)]);
     }
 
     #[test]

@@ -23,7 +23,7 @@ use case::{Case, Path};
 use operator::Interruption;
 
 /// Seeds that take each path to its end. A change to the draw gives them other cases, so choose them again afterwards.
-const SAMPLE: [u64; 24] = [
+const SAMPLE: [u64; 25] = [
     40,            // A hook kills a single server that has no persistence.
     31,            // A fixed address.
     12,            // Sentinel.
@@ -48,6 +48,7 @@ const SAMPLE: [u64; 24] = [
     631_858_192, // Every replica has priority 0, and is writable.
     3_584_907_063, // With hooks, a standby stays the master, and has to save the settings that it was given.
     1_643_406_558, // With hooks and without CONFIG, a running standby has to keep its files.
+    2_648_813_647, // With hooks and without CONFIG, the new release keeps its larger backlog.
 ];
 /// A case spends most of its time waiting at gates, so one of each path runs at a time.
 const CASES_AT_ONCE: usize = Path::ALL.len();
