@@ -163,6 +163,14 @@ impl Unit {
         Ok(words_of(&self.property("ExecStart")?))
     }
 
+    /// Returns the arguments in the unit's `ExecStart=` as they are written, without those that [`Self::relax`] has appended.
+    ///
+    /// # Errors
+    /// systemd can't be queried.
+    pub fn own_arguments(&self) -> Result<String> {
+        Ok(self.start(&[TRANSIENT])?.arguments)
+    }
+
     /// Returns the account that the unit runs its process as.
     ///
     /// # Errors

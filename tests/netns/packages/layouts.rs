@@ -271,6 +271,34 @@ fn a_unit_that_starts_from_a_directory_is_deployed_with_its_program() -> Result<
 }
 
 #[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn a_units_command_line_does_not_undo_what_the_data_depends_on() -> Result<()> {
+    let site = Site::without_servers()?;
+    let server = &site.machines[0];
+    server.start_store("directory", &server.host)?;
+    server.run(
+        "systemctl disable --now redis-sentinel && \
+         sed -i '/^ExecStart=/s/$/ --maxmemory 10mb --maxmemory-policy allkeys-lru --appendonly yes/' /etc/systemd/system/cache.service && \
+         systemctl daemon-reload && systemctl restart cache",
+    )?;
+    site.expect(&format!("{DEPLOY} --program /opt/redis-VERSION/usr/bin/redis-server"), 0, &["ready:"])?;
+    server.run(
+        "redis-cli config set maxmemory 0 appendonly no && for n in $(seq 40); do redis-cli setrange large-$n 500000 x; done",
+    )?;
+    let assert_kept = |release| {
+        server.assert_serves(STORE_PORT, release)?;
+        assert_eq!(server.run("redis-cli keys 'large-*' | wc -l")?, "40\n", "with {release}");
+        anyhow::Ok(())
+    };
+
+    site.expect("segue upgrade start --to redis-8.0 --wait", 0, &["--appendonly no --maxmemory 0"])?;
+    assert_kept("redis-8.0")?;
+    server.run("redis-cli save && systemctl stop cache")?;
+    site.expect("segue upgrade rollback --wait", 0, &["--maxmemory 0"])?;
+    assert_kept(OLD)
+}
+
+#[test]
 #[ignore = "too long for every change: boots four Debian hosts, and builds cargo-deb"]
 fn the_package_updates_and_purges_every_sidecar_of_a_host() -> Result<()> {
     let site = Site::without_servers()?;

@@ -101,16 +101,20 @@ pub fn lacking_limit(config: &ConfigFiles, last: &MemoryLimit) -> Settings {
     if !has_room(config.value("maxmemory").and_then(|value| bytes_of(&value)), last.bytes) {
         lacking.insert("maxmemory".to_owned(), last.bytes.to_string().into());
     }
-    // Releases before Redis 8.6 don't start with a policy that evicts the least recently modified keys.
-    let portable_policy = last.policy.replace("-lrm", "-lru");
+    let portable_policy = portable_policy(last);
     if ![&last.policy, &portable_policy].contains(&&configured_limit(config).policy) {
         lacking.insert("maxmemory-policy".to_owned(), portable_policy.into());
     }
     lacking
 }
 
+/// Releases before Redis 8.6 don't start with a policy that evicts the least recently modified keys.
+pub fn portable_policy(limit: &MemoryLimit) -> String {
+    limit.policy.replace("-lrm", "-lru")
+}
+
 /// Returns whether the configured `maxmemory` may replace the last one. The operator may have raised it so that the rollback can go on.
-const fn has_room(configured_bytes: Option<u64>, last_bytes: u64) -> bool {
+pub const fn has_room(configured_bytes: Option<u64>, last_bytes: u64) -> bool {
     match configured_bytes {
         None => last_bytes == 0,
         Some(0) => true,

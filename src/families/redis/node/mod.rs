@@ -13,6 +13,7 @@
 //! | `failed` | examines, kills and deposes a server that has failed |
 //! | `unexamined` | catches up with the changes to such a server since its record |
 //! | `align` | edits the settings on which the only copy depends, if `set_aside` is a hook |
+//! | `unit_options` | overrides a unit's command line where the data depends on that |
 //! | `loading` | keeps the only copy's files until they are loaded |
 //! | `neighbours`, `placement` | find the host's other servers, and decide whether to install a build or run it from a copy |
 //! | `install` | switches the server and its Sentinels to a build |
@@ -45,6 +46,7 @@ mod server;
 mod stop;
 mod supervised;
 mod unexamined;
+mod unit_options;
 
 use std::{
     fs::{self, File},

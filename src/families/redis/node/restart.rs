@@ -25,7 +25,7 @@ use super::{
 use crate::{
     assess,
     connection::{Connection, StoreError},
-    files::{DataFiles, link_or_copy, verify_snapshot, written_bytes},
+    files::{DataFiles, Word, link_or_copy, verify_snapshot, written_bytes},
     server::{
         effective::{is_ignored, set},
         permissions,
@@ -184,7 +184,8 @@ impl Node<'_> {
             if !record.is_of_cluster {
                 server.set_role(self.master()?.as_ref())?;
             }
-            let mut more = Vec::new();
+            let overrides = self.override_unit(&record)?;
+            let mut more: Vec<_> = overrides.iter().map(String::as_str).collect();
             if let Some(daemonize) = server.daemonize.as_deref().filter(|_| server.service.unit.is_none()) {
                 more.extend(["--daemonize", daemonize]);
             }
@@ -238,6 +239,19 @@ impl Node<'_> {
         self.remove_stray_snapshot(&mut record).await?;
         self.check_old_socket(&record)?;
         self.installer().settle(&mut record, 0)
+    }
+
+    /// Returns [`Self::unit_overrides`] as arguments, and tells the operator of them.
+    fn override_unit(&self, record: &Record) -> Result<Vec<String>> {
+        let words = |(name, value): (String, Word)| [format!("--{name}"), value.escape_ascii().to_string()];
+        let arguments: Vec<_> = self.unit_overrides(record)?.into_iter().flat_map(words).collect();
+        if !arguments.is_empty() {
+            self.reporter.warn(format!(
+                "this start adds {} to the command line of the server's unit, to keep its data: put that into the unit too",
+                arguments.join(" ")
+            ));
+        }
+        Ok(arguments)
     }
 
     /// Removes the snapshot that has only carried the data across the restart, once the server has loaded it. A server without
