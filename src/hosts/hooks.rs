@@ -23,7 +23,13 @@ pub const SNAPSHOT_VARIABLE: &str = "SEGUE_HOOK_SNAPSHOT";
 /// The value of `{data}` that tells the sample `set_aside` hook that its server has the only copy of the data. No other hook gets it.
 pub const CONVERT: &str = "convert";
 /// The only command in that sample.
-const SAMPLE_COMMAND: &str = r#"exec "${SEGUE:-segue}" hook set-aside "$@""#;
+const SET_ASIDE_SAMPLE: &str = r#"exec "${SEGUE:-segue}" hook set-aside "$@""#;
+/// The only command in the sample that selects a release's config, and then runs another command.
+const START_STORE_SAMPLE: &str = r#"exec "${SEGUE:-segue}" hook start-store "$@""#;
+/// The number of that sample's arguments before the other command.
+const START_STORE_ARGUMENTS: usize = 5;
+/// The only command in the sample that runs the server itself.
+const STORE_PROCESS_SAMPLE: &str = r#"exec "${SEGUE:-segue}" hook store-process "$(dirname "$0")" "$@""#;
 
 /// Finds out what a `set_aside` hook will do with the files.
 #[must_use]
@@ -31,14 +37,31 @@ pub fn adapter(set_aside: &Hook) -> Adapter {
     if set_aside.is_built_in() {
         return Adapter::BuiltIn;
     }
-    let script = config_file::read(set_aside.program().render(|_| String::new()).as_ref());
-    let is_sample = script.is_ok_and(|script| is_sample(&String::from_utf8_lossy(&script)));
+    let is_sample = is_sample(&set_aside.program().render(|_| String::new()), SET_ASIDE_SAMPLE);
     if is_sample && set_aside.names(Placeholder::Data) { Adapter::SampleHook } else { Adapter::OtherHook }
 }
 
-fn is_sample(script: &str) -> bool {
+/// Returns whether a `start` step is known to keep the memory limit of the config that Segue has edited. Another hook may replace
+/// that file, or override it on the command line.
+#[must_use]
+pub fn keeps_configured_limit(start: &Hook) -> bool {
+    let (program, arguments) = start.render(|_| String::new());
+    let starter = if is_sample(&program, START_STORE_SAMPLE) {
+        arguments.get(START_STORE_ARGUMENTS)
+    } else {
+        Some(&program)
+    };
+    start.is_built_in() || starter.is_some_and(|starter| is_sample(starter, STORE_PROCESS_SAMPLE))
+}
+
+fn is_sample(program: &str, command: &str) -> bool {
+    config_file::read(program.as_ref())
+        .is_ok_and(|script| has_only(&String::from_utf8_lossy(&script), command))
+}
+
+fn has_only(script: &str, command: &str) -> bool {
     let commands = script.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    commands.eq([SAMPLE_COMMAND])
+    commands.eq([command])
 }
 
 /// Runs a hook, and returns the last lines of its output along with the result. If a previous sidecar process left a hook with
@@ -125,10 +148,15 @@ mod tests {
 
     #[test]
     fn only_the_unchanged_sample_is_trusted() {
-        let sample = include_str!("../../config/hooks/set-aside.sh");
-        assert!(is_sample(sample));
-        assert!(is_sample(&format!("{sample}# A comment.\n")));
-        assert!(!is_sample(&format!("rm -f dump.rdb\n{sample}")));
-        assert!(!is_sample(""));
+        for (sample, command) in [
+            (include_str!("../../config/hooks/set-aside.sh"), SET_ASIDE_SAMPLE),
+            (include_str!("../../config/hooks/start-store.sh"), START_STORE_SAMPLE),
+            (include_str!("../../config/hooks/store-process.sh"), STORE_PROCESS_SAMPLE),
+        ] {
+            assert!(has_only(sample, command));
+            assert!(has_only(&format!("{sample}# A comment.\n"), command));
+            assert!(!has_only(&format!("rm -f dump.rdb\n{sample}"), command));
+            assert!(!has_only("", command));
+        }
     }
 }

@@ -65,6 +65,10 @@ impl Host for Handle {
         if self.lock().setup.has_sample_hooks { Adapter::SampleHook } else { Adapter::OtherHook }
     }
 
+    fn keeps_configured_limit(&self, _: &Hook) -> bool {
+        self.lock().setup.has_sample_hooks
+    }
+
     fn boot_id(&self) -> Option<String> {
         Some(self.lock().sidecars[self.node].boots.to_string())
     }

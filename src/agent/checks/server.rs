@@ -108,12 +108,15 @@ pub(super) async fn memory(subject: &Subject<'_>, server: &Server<'_>) -> Checke
 /// Objects if the only copy would start with a limit that evicts more than its present one.
 async fn stricter_limit(subject: &Subject<'_>, server: &Server<'_>) -> Option<Finding> {
     let &Subject { host, upgrade, .. } = subject;
-    let is_at_risk = server.has_only_copy() && !upgrade.hooks.set_aside.is_built_in();
-    let upkeep = server.driver.setup().upkeep().filter(|_| is_at_risk)?;
+    let upkeep = server.driver.setup().upkeep().filter(|_| server.has_only_copy())?;
     let last_limit = upkeep.last_known().and_then(|known| known.memory_limit);
     let config = StartConfig { host, upgrade, upkeep, last_limit };
+    let outgrown = config.outgrown_limit(Vec::new(), CauseCode::MEMORY);
+    if upgrade.hooks.set_aside.is_built_in() {
+        return outgrown;
+    }
     let alignment = config.trial(None).await;
-    match config.stricter_limit(&alignment, CauseCode::MEMORY) {
+    match config.stricter_limit(&alignment, CauseCode::MEMORY).or(outgrown) {
         None => config.unread_config(&alignment).await,
         finding => finding,
     }

@@ -1,4 +1,4 @@
-//! Judges the config with which the only copy will start if `set_aside` is a hook, so that no built-in step saves the server's settings.
+//! Judges the config with which the only copy will start where hooks replace the built-in steps that preserve its settings.
 
 use segue_api::{assessment::Usage, cause_code::CauseCode};
 use segue_config::Upgrade;
@@ -76,6 +76,27 @@ impl StartConfig<'_> {
             limit.bytes, limit.policy
         );
         Some(Finding::harm(waiver, text).with_remedy(remedy(&alignment.lines.join(" and "), alignment)))
+    }
+
+    /// Objects if the data has outgrown a limit with which the server was started, because a `start` hook may set that again. `earlier`
+    /// are the recorded limits of such starts.
+    pub fn outgrown_limit(&self, earlier: Vec<MemoryLimit>, waiver: CauseCode) -> Option<Finding> {
+        let (known, last) = (self.upkeep.last_known()?, self.wanted_limit()?);
+        let is_outgrown =
+            |limit: &MemoryLimit| limit.is_stricter_than(last) && known.used_bytes > limit.bytes;
+        let limit = earlier.into_iter().chain(known.first_limit.clone()).find(is_outgrown)?;
+        if self.host.keeps_configured_limit(&self.upgrade.hooks.start) {
+            return None;
+        }
+        let text = format!(
+            "the server has outgrown the maxmemory {} with {} that it was started with, and would evict keys if the start hook sets \
+             that again, on the command line or by replacing the config",
+            limit.bytes, limit.policy
+        );
+        Some(
+            Finding::harm(waiver, text)
+                .with_remedy("Segue can't see that, so rule it out before you use the waiver"),
+        )
     }
 
     /// Returns whether `limit` evicts, and isn't known to be far above the server's data.

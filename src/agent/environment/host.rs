@@ -67,6 +67,8 @@ pub trait Host: Send + Sync {
     fn check_program(&self, name: &str) -> Result<(), String>;
     /// Finds out what a `set_aside` hook will do with the files.
     fn adapter(&self, set_aside: &Hook) -> Adapter;
+    /// See [`hooks::keeps_configured_limit`].
+    fn keeps_configured_limit(&self, start: &Hook) -> bool;
 
     /// Returns what tells this boot of the host from any other.
     fn boot_id(&self) -> Option<String>;
@@ -153,6 +155,10 @@ impl Host for LocalHost {
 
     fn adapter(&self, set_aside: &Hook) -> Adapter {
         hooks::adapter(set_aside)
+    }
+
+    fn keeps_configured_limit(&self, start: &Hook) -> bool {
+        hooks::keeps_configured_limit(start)
     }
 
     fn boot_id(&self) -> Option<String> {

@@ -68,6 +68,9 @@ pub struct OldStore {
     /// The limit with which the new release has started. A later process of this sidecar couldn't observe that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_limit: Option<MemoryLimit>,
+    /// The limit with which the old release was first seen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    old_first_limit: Option<MemoryLimit>,
     /// Whether the server has gone on running since its settings were recorded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) may_be_outdated: bool,
@@ -117,6 +120,11 @@ impl OldStore {
         self.settings
     }
 
+    /// Returns the limits with which both releases have started, as far as those are known.
+    pub(super) fn first_limits(self) -> Vec<MemoryLimit> {
+        self.old_first_limit.into_iter().chain(self.first_limit).collect()
+    }
+
     pub(crate) fn clues(self, node: &Node) -> FileClues {
         let Self { settings, recorded_at, config_file, first_limit, .. } = self;
         let first_limit = first_limit.or_else(|| node.upkeep()?.last_known()?.first_limit);
@@ -148,8 +156,9 @@ impl StepContext<'_> {
         });
         let transaction = self.transaction.id;
         let version = Some(own.version.clone());
-        self.record_settings(OldStore { transaction, files, rights, version, ..OldStore::default() }, run)
-            .await;
+        let old_first_limit = self.node.upkeep().and_then(|upkeep| upkeep.last_known()?.first_limit);
+        let old = OldStore { transaction, files, rights, version, old_first_limit, ..OldStore::default() };
+        self.record_settings(old, run).await;
     }
 
     /// Merges the server's current settings into `old` and saves the record.

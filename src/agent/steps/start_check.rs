@@ -62,6 +62,7 @@ impl StepContext<'_> {
             self.record_settings(before, run).await;
         }
         self.check_start_config().await?;
+        self.check_start_hook()?;
         self.check_room_in_place().await?;
         let is_foreign = self.transaction.changed_outside(&self.node.name).is_some();
         // Clients may have written to a master in place although its start has counted as failed.

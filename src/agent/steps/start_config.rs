@@ -1,5 +1,5 @@
-//! Makes sure that the only copy starts with its newest files and its last memory limit if `set_aside` is a hook. The built-in step
-//! does that itself.
+//! Makes sure that the only copy starts with its newest files and its last memory limit if `set_aside` or `start` is a hook. The
+//! built-in steps do that themselves.
 
 use segue_api::cause_code::CauseCode;
 use segue_hosts::helper::{Task, WARNING};
@@ -14,7 +14,7 @@ use segue_upgrade::rollback::{
     repairs::{ChosenCopy, CopySource},
 };
 
-use super::{StepContext, StepRun};
+use super::{StepContext, StepRun, old_store::OldStore};
 use crate::checks::start_config::{StartConfig, remedy};
 
 impl StepContext<'_> {
@@ -40,6 +40,25 @@ impl StepContext<'_> {
         let first_limit = self.old_store().and_then(|old| old.clues(self.node).first_limit);
         let finding = config.stricter_limit(&config.trial(first_limit).await, self.memory_code());
         finding.map_or(Ok(()), |finding| Err(self.memory_refusal(&finding.message())))
+    }
+
+    /// Refuses to go on while a `start` hook may give the only copy a limit that it has outgrown.
+    pub(super) fn check_start_hook(&self) -> Result<(), StepError> {
+        let is_at_risk = self.has_only_copy() && !self.accepts_overflow();
+        let Some(upkeep) = self.node.upkeep().filter(|_| is_at_risk) else { return Ok(()) };
+        let earlier = self.old_store().map(OldStore::first_limits).unwrap_or_default();
+        let finding =
+            self.start_config(upkeep, polled_limit(upkeep)).outgrown_limit(earlier, self.memory_code());
+        finding.map_or(Ok(()), |finding| Err(self.memory_refusal(&finding.message())))
+    }
+
+    /// Makes up for [`Self::check_start_hook`] if the server has failed before a stop could run that.
+    pub(super) async fn check_start_hook_after_failure(&self) -> Result<(), StepError> {
+        let has_failed = self.old_store().is_some_and(|old| old.may_be_outdated);
+        match self.node.upkeep().filter(|_| has_failed) {
+            Some(upkeep) if upkeep.presence().await != Presence::Answers => self.check_start_hook(),
+            _ => Ok(()),
+        }
     }
 
     /// Edits the stopped server's config, and records its newest snapshot for the `set_aside` hook. Any refusal is left to the start,

@@ -14,6 +14,7 @@ const NEW: &str = "redis-8.0";
 const CACHE: &str = "appendonly yes\nmaxmemory 10mb\nmaxmemory-policy allkeys-lru\n";
 const KEYS: usize = 40;
 const VALUE_BYTES: usize = 500_000;
+const OUTGROWN: &str = "has outgrown the maxmemory 10485760";
 const ROLLBACK: &str = "upgrade rollback --wait --timeout 3m";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +23,8 @@ enum Hooks {
     SetAside,
     /// The sample hooks do every step without a helper, and the one that starts the server restores its old config.
     All,
+    /// Likewise, but that hook runs a script of the operator's in the end.
+    OwnStart,
 }
 
 fn deploy(config: &str, hooks: Hooks) -> Result<Site> {
@@ -32,8 +35,13 @@ fn deploy(config: &str, hooks: Hooks) -> Result<Site> {
     let [process, set_aside, select_files] = ["store-process.sh", "set-aside.sh", "start-store.sh"]
         .map(|name| workspace().join("config/hooks").join(name).display().to_string());
     let mut lines = vec![format!("set_aside={set_aside} {{data}} {{release}} {dir}")];
-    if hooks == Hooks::All {
-        let start = format!("{process} start {{release}} {program} {file} {dir} {{store_port}}");
+    if hooks != Hooks::SetAside {
+        let mut start = format!("{process} start {{release}} {program} {file} {dir} {{store_port}}");
+        if hooks == Hooks::OwnStart {
+            let script = site.root().join("own-start.sh");
+            write_script(&script, "#!/bin/sh\nexec \"$@\"\n")?;
+            start = format!("{} {start}", script.display());
+        }
         lines.extend([
             format!("stop={process} stop {{store_port}}"),
             format!("install={process} install {{release}} {program}"),
@@ -108,6 +116,42 @@ fn a_config_that_the_sidecar_cannot_correct_is_refused_before_the_stop() -> Resu
     assert_all_run(&site, OLD)?;
     assert_eq!(keys(server)?, KEYS);
     Ok(())
+}
+
+#[test]
+fn a_start_hook_that_may_bring_back_an_outgrown_limit_needs_consent() -> Result<()> {
+    for crashes in [false, true] {
+        let site = deploy(CACHE, Hooks::OwnStart)?;
+        let server = &site.nodes[0];
+        site.upgrade("start --to redis-8.0 --waive memory")?;
+        outgrow_config(server, "0")?;
+        if crashes {
+            server.crash()?;
+        }
+        assert_fails_with(site.segue(0, ROLLBACK), &[OUTGROWN, "--waive rollback-memory"])?;
+        assert_eq!(server.connect().is_err(), crashes);
+        site.upgrade("rollback --waive rollback-memory")?;
+        assert_all_run(&site, OLD)?;
+        assert_eq!(keys(server)?, KEYS);
+    }
+    Ok(())
+}
+
+#[test]
+fn the_preflight_doubts_a_start_hook_only_once_the_earlier_limit_is_outgrown() -> Result<()> {
+    let site = deploy(CACHE, Hooks::OwnStart)?;
+    sleep(POLLS_TIME);
+    site.nodes[0].ask::<()>("CONFIG SET maxmemory 0")?;
+    site.upgrade("start --to redis-8.0")?;
+    site.upgrade("rollback")?;
+
+    let site = deploy(CACHE, Hooks::OwnStart)?;
+    sleep(POLLS_TIME);
+    outgrow_config(&site.nodes[0], "0")?;
+    assert_fails_with(
+        site.segue(0, "upgrade start --to redis-8.0 --wait"),
+        &["preflight", OUTGROWN, "--waive memory"],
+    )
 }
 
 #[test]
