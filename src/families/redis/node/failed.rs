@@ -3,10 +3,7 @@
 use anyhow::Result;
 use segue_store::switchover::parking_address;
 
-use super::{
-    Node,
-    server::{Server, end_of_log},
-};
+use super::{Node, left_log, server::Server};
 use crate::upkeep::health;
 
 impl Node<'_> {
@@ -20,9 +17,7 @@ impl Node<'_> {
 
     pub(super) async fn examine_end(&self, pid: u64) -> Result<()> {
         let record = self.record().await?;
-        let Server { log, service, .. } = record.server()?;
-        let Some(file) = log.as_deref().or(service.output()) else { return Ok(()) };
-        if let Some(log) = service.account.run(|| Ok(end_of_log(file)))? {
+        if let Some(log) = left_log::recent_lines(record.server()?, record.left_log.as_ref())? {
             self.reporter.process_end(health::end_in(&log, pid));
         }
         Ok(())

@@ -9,6 +9,7 @@ use segue_hosts::{helper::Reporter, systemd::Unit};
 
 use super::{
     builds::Build,
+    left_log::LeftLog,
     migrate,
     record::Record,
     restart::{start_sentinel, stop_sentinel},
@@ -135,6 +136,9 @@ impl Installer<'_> {
             record.crossings.push(crossing);
         }
         migrate::take_over(&left, server, (!record.is_sentinel(index)).then_some(&record.data))?;
+        if !record.is_sentinel(index) {
+            record.left_log = LeftLog::of(&left, server);
+        }
         record.save(self.record_file)
     }
 

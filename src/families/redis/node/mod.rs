@@ -19,7 +19,7 @@
 //! | `install` | switches the server and its Sentinels to a build |
 //! | `sentinels`, `sentinel_host` | Sentinels on the server's host, and on hosts without a server |
 //! | `supervised` | hooks for supervisord and runit |
-//! | `migrate`, `left_files` | migrate a server between the units, users and paths of two products' packages |
+//! | `migrate`, `left_files`, `left_log` | migrate a server between the units, users and paths of two products' packages |
 //! | [`scripts`] | the same steps, as used by the sample hooks |
 //!
 //! Any task may be interrupted and rerun, and the node may be changed externally between tasks.
@@ -31,6 +31,7 @@ mod carry;
 mod failed;
 mod install;
 mod left_files;
+mod left_log;
 mod loading;
 pub mod migrate;
 mod neighbours;

@@ -18,6 +18,7 @@ use super::{
     builds::Build,
     carry::Changes,
     left_files::LeftFiles,
+    left_log::LeftLog,
     loading::Kept,
     server::{Running, Server},
 };
@@ -79,6 +80,8 @@ pub struct Record {
     /// The config files that such moves have left behind.
     #[serde(default, skip_serializing_if = "LeftFiles::is_empty")]
     pub left_files: LeftFiles,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_log: Option<LeftLog>,
     /// Whether the server has changed its build, and the Sentinels have yet to follow.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_sentinels: bool,
@@ -148,6 +151,7 @@ impl Record {
             neighbours: Vec::new(),
             dependents: Vec::new(),
             crossings: Vec::new(),
+            left_log: None,
             left_files: LeftFiles::default(),
             awaits_sentinels: false,
             lacks_server: false,

@@ -285,10 +285,16 @@ impl Server {
 
 /// Reads up to [`LOG_TAIL_BYTES`] from the end of a log file.
 pub fn end_of_log(file: &Path) -> Option<String> {
+    log_since(file, 0)
+}
+
+/// Like [`end_of_log`], without the first `earlier_bytes`. A log that is shorter than those has been rotated since.
+pub(super) fn log_since(file: &Path, earlier_bytes: u64) -> Option<String> {
     let size = fs::metadata(file).ok().filter(fs::Metadata::is_file)?.len();
+    let start = if earlier_bytes > size { 0 } else { earlier_bytes };
     let mut log = File::open(file).ok()?;
     let mut end = Vec::new();
-    log.seek(SeekFrom::Start(size.saturating_sub(LOG_TAIL_BYTES))).ok()?;
+    log.seek(SeekFrom::Start(size.saturating_sub(LOG_TAIL_BYTES).max(start))).ok()?;
     log.take(LOG_TAIL_BYTES).read_to_end(&mut end).ok()?;
     Some(String::from_utf8_lossy(&end).into_owned())
 }
