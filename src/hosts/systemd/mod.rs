@@ -168,7 +168,9 @@ impl Unit {
     /// # Errors
     /// systemd can't be queried.
     pub fn own_arguments(&self) -> Result<String> {
-        Ok(self.start(&[TRANSIENT])?.arguments)
+        // Its files can't be listed if a drop-in was removed since the last reload, as by a staged switch. That has appended nothing.
+        let loaded = |_| Ok(self.words()?.get(1..).unwrap_or_default().join(" "));
+        self.start(&[TRANSIENT]).map(|start| start.arguments).or_else(loaded)
     }
 
     /// Returns the account that the unit runs its process as.

@@ -273,29 +273,51 @@ fn a_unit_that_starts_from_a_directory_is_deployed_with_its_program() -> Result<
 #[test]
 #[ignore = "too long for every change: boots four Debian hosts"]
 fn a_units_command_line_does_not_undo_what_the_data_depends_on() -> Result<()> {
+    const START: &str = "segue upgrade start --to redis-8.0 --wait";
+    const ROLLBACK: &str = "segue upgrade rollback --wait";
     let site = Site::without_servers()?;
     let server = &site.machines[0];
-    server.start_store("directory", &server.host)?;
+    server.start_store("apt", &server.host)?;
     server.run(
         "systemctl disable --now redis-sentinel && \
-         sed -i '/^ExecStart=/s/$/ --maxmemory 10mb --maxmemory-policy allkeys-lru --appendonly yes/' /etc/systemd/system/cache.service && \
-         systemctl daemon-reload && systemctl restart cache",
+         sed '/^ExecStart=/s/$/ --maxmemory 10mb --maxmemory-policy allkeys-lru --appendonly yes/' \
+         /lib/systemd/system/redis-server.service >/etc/systemd/system/redis-server.service && \
+         systemctl daemon-reload && systemctl restart redis-server",
     )?;
-    site.expect(&format!("{DEPLOY} --program /opt/redis-VERSION/usr/bin/redis-server"), 0, &["ready:"])?;
+    site.expect(DEPLOY, 0, &["ready:"])?;
     server.run(
         "redis-cli config set maxmemory 0 appendonly no && for n in $(seq 40); do redis-cli setrange large-$n 500000 x; done",
     )?;
-    let assert_kept = |release| {
+    let assert_kept = |command, release| {
+        site.expect(command, 0, &["--maxmemory 0"])?;
         server.assert_serves(STORE_PORT, release)?;
-        assert_eq!(server.run("redis-cli keys 'large-*' | wc -l")?, "40\n", "with {release}");
+        assert_eq!(server.run("redis-cli keys 'large-*' | wc -l")?, "40\n", "after {command}");
         anyhow::Ok(())
     };
 
-    site.expect("segue upgrade start --to redis-8.0 --wait", 0, &["--appendonly no --maxmemory 0"])?;
-    assert_kept("redis-8.0")?;
-    server.run("redis-cli save && systemctl stop cache")?;
-    site.expect("segue upgrade rollback --wait", 0, &["--maxmemory 0"])?;
-    assert_kept(OLD)
+    assert_kept(START, "redis-8.0")?;
+    assert_kept(ROLLBACK, OLD)?;
+    assert_kept(START, "redis-8.0")?;
+    server.run("redis-cli save && systemctl stop redis-server")?;
+    assert_kept(ROLLBACK, OLD)
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
+fn a_single_server_returns_from_valkeys_paths_without_a_doubt_about_its_data() -> Result<()> {
+    let site = Site::without_servers()?;
+    let server = &site.machines[0];
+    server.start_store("apt", &server.host)?;
+    server.run(
+        "systemctl disable --now redis-sentinel && systemctl restart redis-server && redis-cli set kept 1",
+    )?;
+    site.expect(DEPLOY, 0, &["ready:"])?;
+    for _ in 0..2 {
+        site.expect("segue upgrade start --to valkey-8.1 --wait", 0, &[])?;
+        site.expect("segue upgrade rollback --wait", 0, &["Nothing was lost"])?;
+    }
+    ensure!(server.run("redis-cli get kept")? == "1\n");
+    Ok(())
 }
 
 #[test]

@@ -114,7 +114,7 @@ impl Node<'_> {
         let mut settings = record.before.clone();
         let names = record.before.keys().map(String::as_str).chain(["maxmemory", "maxmemory-policy"]);
         settings.extend(names.filter_map(|name| Some((name.to_owned(), files.config.value(name)?))));
-        let given = unit_options(server).into_iter().chain(self.unit_overrides(record)?);
+        let given = unit_options(server)?.into_iter().chain(self.unit_overrides(record)?);
         settings.extend(given.filter(|(name, _)| ["maxmemory", "maxmemory-policy"].contains(&&**name)));
 
         let modules = changes.loaded.as_deref().unwrap_or_default();
@@ -139,7 +139,7 @@ impl Node<'_> {
             "run segue upgrade rollback --waive rollback-memory"
         };
         let message = format!(
-            "{}; after raising maxmemory in the server's config, or in its unit if that sets one, run segue upgrade resume; to accept the risk, {consent}; the server's data is intact",
+            "{}; after raising maxmemory (to 0 if there is no estimate) in the server's config, and in its unit if that sets one, run segue upgrade resume; to accept the risk, {consent}; the server's data is intact",
             concern.message()
         );
         if estimator.usage.evicts && estimator.usage.limit_bytes.is_some() {

@@ -14,7 +14,7 @@ use crate::{
 impl Node<'_> {
     /// Returns the options that the next start has to append to the unit's command line.
     pub(super) fn unit_overrides(&self, record: &Record) -> Result<Settings> {
-        let given = unit_options(record.server()?);
+        let given = unit_options(record.server()?)?;
         if given.is_empty() {
             return Ok(given);
         }
@@ -29,11 +29,10 @@ impl Node<'_> {
     }
 }
 
-/// Returns the options on the command line of the server's unit, each with its first argument. A unit that can't be read has none,
-/// because that must not hold up a start.
-pub(super) fn unit_options(server: &Server) -> Settings {
-    let arguments = server.service.unit.as_ref().and_then(|unit| unit.own_arguments().ok());
-    options_in(&arguments.unwrap_or_default())
+/// Returns the options on the command line of the server's unit, each with its first argument.
+pub(super) fn unit_options(server: &Server) -> Result<Settings> {
+    let Some(unit) = &server.service.unit else { return Ok(Settings::new()) };
+    Ok(options_in(&unit.own_arguments()?))
 }
 
 fn options_in(arguments: &str) -> Settings {
