@@ -78,24 +78,31 @@ impl StartConfig<'_> {
         Some(Finding::harm(waiver, text).with_remedy(remedy(&alignment.lines.join(" and "), alignment)))
     }
 
-    /// Objects if the data has outgrown a limit with which the server was started, because a `start` hook may set that again. `earlier`
-    /// are the recorded limits of such starts.
+    /// Objects if the data may have outgrown a limit with which the server was started, because a `start` hook may set that again.
+    /// `earlier` are the recorded limits of such starts.
     pub fn outgrown_limit(&self, earlier: Vec<MemoryLimit>, waiver: CauseCode) -> Option<Finding> {
-        let (known, last) = (self.upkeep.last_known()?, self.wanted_limit()?);
-        let is_outgrown =
-            |limit: &MemoryLimit| limit.is_stricter_than(last) && known.used_bytes > limit.bytes;
-        let limit = earlier.into_iter().chain(known.first_limit.clone()).find(is_outgrown)?;
+        let known = self.upkeep.last_known();
+        let is_outgrown = |limit: &MemoryLimit| match &known {
+            Some(known) => {
+                self.wanted_limit().is_some_and(|last| limit.is_stricter_than(last))
+                    && known.used_bytes > limit.bytes
+            }
+            // The sidecar has restarted since the server failed.
+            None => limit.evicts(),
+        };
+        let first_limit = known.as_ref().and_then(|known| known.first_limit.clone());
+        let MemoryLimit { bytes, policy, .. } = earlier.into_iter().chain(first_limit).find(is_outgrown)?;
         if self.host.keeps_configured_limit(&self.upgrade.hooks.start) {
             return None;
         }
+        let has = if known.is_some() { "has" } else { "may have" };
         let text = format!(
-            "the server has outgrown the maxmemory {} with {} that it was started with, and would evict keys if the start hook sets \
-             that again, on the command line or by replacing the config",
-            limit.bytes, limit.policy
+            "the server {has} outgrown the maxmemory {bytes} with {policy} of an earlier start, and would evict keys if the start hook \
+             sets that again, on the command line or in a config; Segue can't see what the hook does"
         );
         Some(
             Finding::harm(waiver, text)
-                .with_remedy("Segue can't see that, so rule it out before you use the waiver"),
+                .with_remedy("make sure that it starts the server with enough room, and then use the waiver"),
         )
     }
 

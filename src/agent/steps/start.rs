@@ -55,8 +55,8 @@ impl StepContext<'_> {
         }
         if !run.hook_done {
             self.clear_start(run).await?;
-            self.align_before_start(run).await?;
             self.check_start_hook_after_failure().await?;
+            self.align_before_start(run).await?;
             self.expect_load();
         }
         let started = self.run_once(&self.upgrade.hooks.start, run).await;

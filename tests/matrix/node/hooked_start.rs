@@ -14,7 +14,7 @@ const NEW: &str = "redis-8.0";
 const CACHE: &str = "appendonly yes\nmaxmemory 10mb\nmaxmemory-policy allkeys-lru\n";
 const KEYS: usize = 40;
 const VALUE_BYTES: usize = 500_000;
-const OUTGROWN: &str = "has outgrown the maxmemory 10485760";
+const OUTGROWN: &str = "outgrown the maxmemory 10485760";
 const ROLLBACK: &str = "upgrade rollback --wait --timeout 3m";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,16 +120,21 @@ fn a_config_that_the_sidecar_cannot_correct_is_refused_before_the_stop() -> Resu
 
 #[test]
 fn a_start_hook_that_may_bring_back_an_outgrown_limit_needs_consent() -> Result<()> {
-    for crashes in [false, true] {
-        let site = deploy(CACHE, Hooks::OwnStart)?;
-        let server = &site.nodes[0];
+    for (crashes, is_forgotten) in [(false, false), (true, false), (true, true)] {
+        let mut site = deploy(CACHE, Hooks::OwnStart)?;
         site.upgrade("start --to redis-8.0 --waive memory")?;
-        outgrow_config(server, "0")?;
-        if crashes {
-            server.crash()?;
+        outgrow_config(&site.nodes[0], "0")?;
+        if is_forgotten {
+            crash_with_sidecar(&mut site)?;
+        } else if crashes {
+            site.nodes[0].crash()?;
         }
+        let server = &site.nodes[0];
         assert_fails_with(site.segue(0, ROLLBACK), &[OUTGROWN, "--waive rollback-memory"])?;
         assert_eq!(server.connect().is_err(), crashes);
+        if is_forgotten {
+            server.configure("maxmemory 0\n")?;
+        }
         site.upgrade("rollback --waive rollback-memory")?;
         assert_all_run(&site, OLD)?;
         assert_eq!(keys(server)?, KEYS);
