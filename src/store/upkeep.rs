@@ -167,6 +167,9 @@ pub struct KeyCount {
     /// How many keys the next process may evict as a matter of course, because the server is a full cache.
     #[serde(default)]
     pub evictable_keys: u64,
+    /// Whether the server wrote no log, so that only its snapshot has these keys with their last values.
+    #[serde(default)]
+    pub needs_snapshot: bool,
 }
 
 /// What has become of a server's keys in its restart.
@@ -175,6 +178,8 @@ pub struct Arrival {
     pub shortfall: Option<Shortfall>,
     /// The keys that it has loaded and then evicted, unless those are within [`KeyCount::evictable_keys`].
     pub evicted_keys: u64,
+    /// Whether it has loaded a log despite [`KeyCount::needs_snapshot`].
+    pub has_outdated_log: bool,
 }
 
 /// Keys that a server had before its restart, and lacks now.

@@ -42,9 +42,22 @@ struct Load {
     /// The keys that its starts were seen to evict.
     #[serde(default)]
     evicted_keys: u64,
+    /// Whether one of them has loaded a log instead of the newer snapshot.
+    #[serde(default)]
+    has_outdated_log: bool,
 }
 
 impl Load {
+    /// Describes what the server lacks, and returns whether that is certain.
+    fn lack(&self) -> Option<(String, bool)> {
+        if self.has_outdated_log {
+            let fact = "the server has loaded an outdated append-only file instead of its snapshot, because its start has turned \
+                        appendonly on";
+            return Some((self.with_kept_files(fact), true));
+        }
+        self.shortfall.map(|shortfall| (self.describe(shortfall), shortfall.is_certain))
+    }
+
     fn describe(&self, Shortfall { missing_keys, is_certain }: Shortfall) -> String {
         let fact = if self.is_from_poll {
             format!(
@@ -109,7 +122,12 @@ impl StepContext<'_> {
 
     /// Records the keys that the `copy` of a failed server must have.
     pub(super) fn record_least_keys(&self, copy: &DataCopy) {
-        if let Some(count) = least_keys(copy) {
+        // The built-in step rebuilds the log from the snapshot if the server may load that.
+        let needs_snapshot = copy.source == CopySource::Snapshot
+            && copy.seen_at_ms.is_some()
+            && !copy.had_log
+            && !self.upgrade.hooks.set_aside.is_built_in();
+        if let Some(count) = least_keys(copy).map(|count| KeyCount { needs_snapshot, ..count }) {
             self.change_load(|load| (load.count, load.is_from_poll) = (Some(count), true));
         }
     }
@@ -126,7 +144,7 @@ impl StepContext<'_> {
     }
 
     pub(super) fn doubts_load(&self) -> bool {
-        self.load().is_some_and(|load| load.shortfall.is_some() || load.evicted_keys > 0)
+        self.load().is_some_and(|load| load.lack().is_some() || load.evicted_keys > 0)
     }
 
     /// Returns whether the host's helper keeps and deletes the earlier files, which it does if it has a step before they change.
@@ -149,9 +167,11 @@ impl StepContext<'_> {
     /// Waits until the server has loaded its files, and compares its keys with those from its stop.
     pub(super) async fn compare_keys(&self) -> Result<(), StepError> {
         let (Some(load), Some(upkeep)) = (self.load(), self.node.upkeep()) else { return Ok(()) };
-        let Arrival { shortfall: found, evicted_keys } = upkeep.arrival(load.count.as_ref()).await?;
+        let Arrival { shortfall: found, evicted_keys, has_outdated_log } =
+            upkeep.arrival(load.count.as_ref()).await?;
         self.change_load(|load| {
             load.count = None;
+            load.has_outdated_log |= has_outdated_log;
             load.evicted_keys = load.evicted_keys.saturating_add(evicted_keys);
             load.shortfall = load.shortfall.filter(|earlier| earlier.is_certain).or(found).or(load.shortfall);
         });
@@ -184,15 +204,15 @@ impl StepContext<'_> {
         let Some(load) = self.load() else { return Ok(()) };
         let is_accepted = self.transaction.waives(CauseCode::DATA_MISSING)
             || accepts_losses(&self.transaction, self.node.target_generation(&self.transaction));
-        match load.shortfall {
-            Some(shortfall) if shortfall.is_certain && !is_accepted => {
-                let (fact, waiver) = (load.describe(shortfall), CauseCode::DATA_MISSING);
+        match load.lack() {
+            Some((fact, is_certain)) if is_certain && !is_accepted => {
+                let waiver = CauseCode::DATA_MISSING;
                 let why = format!(
                     "{fact}: restore them or accept the loss, and then run segue upgrade waive {waiver}"
                 );
                 return Err(StepError::fails(waiver, why));
             }
-            Some(shortfall) => run.output.push(format!("{WARNING}{}", load.describe(shortfall))),
+            Some((fact, _)) => run.output.push(format!("{WARNING}{fact}")),
             None if load.evicted_keys > 0 => {
                 let fact =
                     format!("the server has evicted at least {} keys since its start", load.evicted_keys);

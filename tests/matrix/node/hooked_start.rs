@@ -65,6 +65,16 @@ fn outgrow_config(server: &Node, limit: &str) -> Result<()> {
     Ok(())
 }
 
+/// Adds `options` to the old release's command line, where Segue can't see them.
+fn start_old_release_with(site: &Site, options: &str) -> Result<()> {
+    let old = Store::want(OLD)?;
+    let script = format!(
+        "#!/bin/sh\n[ \"$2\" = --daemonize ] && set -- \"$@\" {options}\nexec {:?} \"$@\"\n",
+        old.server
+    );
+    Ok(write_script(&site.root().join(old.name()).join("server"), &script)?)
+}
+
 fn keys(server: &Node) -> Result<usize> {
     Ok(server.ask::<Vec<String>>("KEYS large-*")?.len())
 }
@@ -194,13 +204,7 @@ fn evictions_under_a_limit_on_the_command_line_are_reported_as_a_loss() -> Resul
     let server = &site.nodes[0];
     site.upgrade("start --to redis-8.0 --waive memory")?;
     outgrow_config(server, "0")?;
-    let old = Store::want(OLD)?;
-    let wrapper = site.root().join(old.name()).join("server");
-    let script = format!(
-        "#!/bin/sh\n[ \"$2\" = --daemonize ] && set -- \"$@\" --maxmemory 10mb\nexec {:?} \"$@\"\n",
-        old.server
-    );
-    write_script(&wrapper, &script)?;
+    start_old_release_with(&site, "--maxmemory 10mb")?;
 
     let said = site.segue(0, ROLLBACK)?;
     ensure!(keys(server)? < KEYS && said.contains("Data was lost: n1 evicted at least"), "{said}");
@@ -225,6 +229,30 @@ fn a_log_that_was_turned_off_does_not_hide_a_newer_snapshot() -> Result<()> {
             server.ask::<String>("GET kept")? == "new" && said.contains("the snapshot"),
             "{hooks:?}: {said}"
         );
+    }
+    Ok(())
+}
+
+#[test]
+fn an_outdated_log_that_the_command_line_turns_on_is_not_taken_for_the_data() -> Result<()> {
+    for crashes in [false, true] {
+        let site = deploy("", Hooks::OwnStart)?;
+        let server = &site.nodes[0];
+        site.upgrade("start --to redis-8.0")?;
+        ["SET kept old", "CONFIG SET appendonly yes"]
+            .iter()
+            .try_for_each(|command| server.ask::<()>(command))?;
+        sleep(POLLS_TIME);
+        server.ask::<()>("CONFIG SET appendonly no")?;
+        sleep(POLLS_TIME);
+        ["SET kept new", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
+        if crashes {
+            server.crash()?;
+        }
+        start_old_release_with(&site, "--appendonly yes")?;
+        assert_fails_with(site.segue(0, ROLLBACK), &["outdated append-only file", "before-restart-1"])?;
+        let snapshot = fs::read(server.dir.join("before-restart-1/dump.rdb"))?;
+        ensure!(String::from_utf8_lossy(&snapshot).contains("new"), "the kept snapshot lacks the last write");
     }
     Ok(())
 }

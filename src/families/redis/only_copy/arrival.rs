@@ -27,6 +27,7 @@ pub fn count(info: &Info, late_writes: u64) -> KeyCount {
         keys,
         lasting_keys: keys.saturating_sub(info.expiring_keys()),
         evictable_keys: keys.saturating_mul(evictable_percent) / 100,
+        needs_snapshot: !info.is_set("aof_enabled"),
     }
 }
 
@@ -43,7 +44,14 @@ pub async fn compare(server: &mut Connection, info: &Info, before: &KeyCount) ->
         // Queried after the keys, so that no write is overlooked.
         Counters::Fewer(missing_keys) => Writes::of(server).await?.judge(missing_keys),
     };
-    Ok(Arrival { shortfall, evicted_keys: evictions(info, before) })
+    let has_outdated_log = before.needs_snapshot && has_started_with_log(info);
+    Ok(Arrival { shortfall, evicted_keys: evictions(info, before), has_outdated_log })
+}
+
+/// A log that was turned on after the start begins with a rewrite.
+fn has_started_with_log(info: &Info) -> bool {
+    let is_rewriting = info.is_set("aof_rewrite_in_progress") || info.is_set("aof_rewrite_scheduled");
+    info.is_set("aof_enabled") && !is_rewriting && info.get("aof_last_rewrite_time_sec") == Some("-1")
 }
 
 /// Returns [`Arrival::evicted_keys`].
@@ -154,6 +162,19 @@ mod tests {
         assert_eq!(evicted("", "run_id:a\nevicted_keys:1"), 0, "it has not restarted");
         assert_eq!(evicted(FULL, &format!("evicted_keys:{MARGIN_PERCENT}")), 0);
         assert_eq!(evicted(FULL, &format!("evicted_keys:{}", MARGIN_PERCENT + 1)), MARGIN_PERCENT + 1);
+    }
+
+    #[test]
+    fn a_log_that_was_turned_on_after_the_start_has_not_been_loaded() {
+        for (fields, expected) in [
+            ("aof_enabled:1\naof_last_rewrite_time_sec:-1", true),
+            ("aof_enabled:0\naof_last_rewrite_time_sec:-1", false),
+            ("aof_enabled:1\naof_last_rewrite_time_sec:0", false),
+            ("aof_enabled:1\naof_last_rewrite_time_sec:-1\naof_rewrite_in_progress:1", false),
+            ("aof_enabled:1\naof_last_rewrite_time_sec:-1\naof_rewrite_scheduled:1", false),
+        ] {
+            assert_eq!(has_started_with_log(&fields.to_owned().into()), expected, "{fields}");
+        }
     }
 
     #[test]
