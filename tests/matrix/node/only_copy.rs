@@ -207,6 +207,24 @@ fn a_server_that_cannot_be_made_to_save_is_refused_until_that_is_waived() -> Res
 }
 
 #[test]
+fn an_upgrade_is_refused_if_only_its_rollback_needs_a_missing_command() -> Result<()> {
+    for case in [
+        Case::new("redis-7.0", LOG, &["BGSAVE"], Stop::Killing),
+        Case::new("redis-6.0", NO_PERSISTENCE, &["BGSAVE"], Stop::Killing),
+        Case::new("redis-7.0", LOG, &["SHUTDOWN", "BGSAVE"], Stop::BuiltIn),
+    ] {
+        let site = case.start(&["--hook", "save_snapshot=true"])?;
+        let writers = write_to(&site.nodes[0])?;
+        let parts = ["a rollback couldn't", "remove rename-command for BGSAVE", "--waive only-copy"];
+        assert_fails_with(site.upgrade("start --to redis-8.0"), &parts)?;
+        site.upgrade("start --to redis-8.0 --waive only-copy")?;
+        assert_all_run(&site, NEW)?;
+        assert_nothing_lost(writers, &site.nodes[0])?;
+    }
+    Ok(())
+}
+
+#[test]
 fn a_stop_that_is_refused_after_the_preflight_changes_nothing() -> Result<()> {
     let site = Case::new("redis-7.0", NO_PERSISTENCE, &[], Stop::BuiltIn).start(&[])?;
     let server = &site.nodes[0];

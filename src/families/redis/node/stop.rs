@@ -54,7 +54,9 @@ impl Node<'_> {
         let files = running.as_ref().map(|running| &running.files.config);
         if let Some(server) = OnlyCopy::observe(&self.options, files).await? {
             let has_unit = running.as_ref().is_some_and(|running| running.server.service.unit.is_some());
-            server.method(&self.restart(to.as_ref()), false, has_unit).await?;
+            let restart = self.restart(to.as_ref());
+            server.method(&restart, false, has_unit).await?;
+            server.check_stop_of_rollback(&restart).await?;
         }
         Ok(())
     }

@@ -47,6 +47,10 @@ pub enum Refusal {
     )]
     Denied { missing: String, remedy: String },
     #[error(
+        "a rollback couldn't make the server save before it stops, because Segue lacks {missing}: {remedy}"
+    )]
+    OneWay { missing: String, remedy: String },
+    #[error(
         "the server can't write its append-only file, and would lose the writes that it holds back: see its log, and make room"
     )]
     LogFails,
@@ -166,6 +170,34 @@ impl<'a> OnlyCopy<'a> {
         let pause = self.pause_for(needs_snapshot(&self.info, self.files, restart, false)?, restart).await;
         let missing = pause.missing(self.options).await?;
         if missing.is_empty() { Ok(pause) } else { Err(self.denied(&missing)) }
+    }
+
+    /// Fails if the pause for the way back from `restart.to` would lack a command that this stop can do without.
+    pub async fn check_pause_of_rollback(&self, restart: &Restart<'_>) -> Result<(), Refusal> {
+        let Some((own, next)) = self.info.release().zip(restart.to) else { return Ok(()) };
+        let returns_on_log =
+            self.info.is_set("aof_enabled") && releases::verdict(next, &own) == Verdict::Same;
+        // An older release saves in the foreground, as this one does.
+        let pauses_writes_only = releases::level(next).is_some_and(|level| level.number() >= (6, 2, 0));
+        if returns_on_log || !pauses_writes_only {
+            return Ok(());
+        }
+        let missing = permissions::missing_to_run(self.options, &[&[&self.command("BGSAVE")]]).await?;
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(Refusal::OneWay {
+            missing: permissions::listed(&missing),
+            remedy: permissions::remedy(self.options, &missing),
+        })
+    }
+
+    /// Like [`Self::check_pause_of_rollback`] for the built-in stop, which can also have `SHUTDOWN` save.
+    pub async fn check_stop_of_rollback(&self, restart: &Restart<'_>) -> Result<(), Refusal> {
+        match permissions::missing_to_shut_down(self.options, &self.command("SHUTDOWN")).await? {
+            Some(_) => self.check_pause_of_rollback(restart).await,
+            None => Ok(()),
+        }
     }
 
     async fn pause_for(&self, saves_snapshot: bool, restart: &Restart<'_>) -> Pause {

@@ -45,9 +45,11 @@ async fn has_failed_save(options: &ConnectOptions) -> bool {
 /// Returns `None` if the server is down.
 async fn plan(options: &ConnectOptions, restart: &Restart<'_>) -> Result<Option<Pause>, Refusal> {
     let files = pool::info(options, "server").await.ok().and_then(|info| config_files(&info));
-    match OnlyCopy::observe(options, files.as_ref()).await? {
-        Some(server) => server.pause(restart).await.map(Some),
-        None => Ok(None),
+    let Some(server) = OnlyCopy::observe(options, files.as_ref()).await? else { return Ok(None) };
+    let pause = server.pause(restart).await?;
+    match server.check_pause_of_rollback(restart).await {
+        Err(refusal) if !restart.is_waived => Err(refusal),
+        _ => Ok(Some(pause)),
     }
 }
 
