@@ -81,7 +81,7 @@ impl Case {
         let server = &site.nodes[0];
         let writers = write_to(server)?;
         for (command, release) in [("start --to redis-8.0", NEW), ("rollback", self.old)] {
-            site.upgrade(command)?;
+            site.upgrade(command).with_context(|| format!("the server's log:\n{}", server.log()))?;
             assert_all_run(&site, release)?;
             await_writes(&writers)?;
         }
