@@ -171,6 +171,9 @@ pub fn draw(case: &Case, rng: &mut Rng) -> Result<Vec<Setting>> {
     let is_unknown_to_hooks = case.means == Means::SampleHooks && !case.new.starts_with("redis-6");
     let is_refused = |setting: &Setting| setting.place != Place::RunTime && is_unknown_to_hooks;
     drawn.retain(|setting| setting.name != "gopher-enabled" || is_refused(setting));
+    // Some builds lack the allocator for this. With hooks, only the first restart can show that, unless a config file has the option.
+    let is_untried = |setting: &Setting| setting.place == Place::RunTime && case.means == Means::SampleHooks;
+    drawn.retain(|setting| setting.name != "activedefrag" || !is_untried(setting));
     Ok(drawn)
 }
 
