@@ -72,7 +72,7 @@ fn start_old_release_with(site: &Site, options: &str) -> Result<()> {
         "#!/bin/sh\n[ \"$2\" = --daemonize ] && set -- \"$@\" {options}\nexec {:?} \"$@\"\n",
         old.server
     );
-    Ok(write_script(&site.root().join(old.name()).join("server"), &script)?)
+    write_script(&site.root().join(old.name()).join("server"), &script)
 }
 
 fn keys(server: &Node) -> Result<usize> {
