@@ -280,7 +280,20 @@ fn estimated_time_ms(copy: &DataCopy, is_of_master: bool) -> Option<u64> {
         CopySource::Log if is_of_master => TIME_MARGIN_MS,
         _ => 0,
     };
-    copy.complete_until_ms.or(copy.written_at_ms).map(|at_ms| at_ms.saturating_add(lead_ms))
+    let at_ms = if was_saved_just_after_last_poll(copy) { None } else { copy.complete_until_ms };
+    at_ms.or(copy.written_at_ms).map(|at_ms| at_ms.saturating_add(lead_ms))
+}
+
+/// Returns whether a server was in sync at its last poll, and saved its snapshot soon afterwards. It was probably still in sync then.
+fn was_saved_just_after_last_poll(copy: &DataCopy) -> bool {
+    let (Some(in_sync_ms), Some(seen_ms), Some(saved_ms)) =
+        (copy.complete_until_ms, copy.seen_at_ms, copy.written_at_ms)
+    else {
+        return false;
+    };
+    copy.source == CopySource::Snapshot
+        && seen_ms.abs_diff(in_sync_ms) < CLOCK_JITTER_MS
+        && (seen_ms..=seen_ms.saturating_add(TIME_MARGIN_MS)).contains(&saved_ms)
 }
 
 /// Describes the kept files of servers that have been emptied since, if they may be newer than the chosen copy. They had a master to

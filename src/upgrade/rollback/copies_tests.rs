@@ -61,6 +61,21 @@ fn the_log_of_the_failed_master_is_complete_unless_another_server_has_taken_writ
 }
 
 #[test]
+fn a_snapshot_from_just_after_the_last_poll_counts_with_its_own_time() {
+    let saved = |history: &str, in_sync_ms: u64, seen_ms, saved_ms: u64| DataCopy {
+        position: Some((history.to_owned(), 7)),
+        written_at_ms: Some(saved_ms),
+        complete_until_ms: Some(in_sync_ms.min(saved_ms)),
+        seen_at_ms: Some(seen_ms),
+        ..snapshot(7)
+    };
+    let chosen = |replica| choice(&[saved("a", 98_800, 98_800, 98_100), replica])[..2].to_owned();
+    assert_eq!(chosen(saved("b", 98_000, 98_000, 98_900)), "n2");
+    assert_eq!(chosen(saved("b", 96_000, 98_500, 98_900)), "n1", "it was seen without its link");
+    assert_eq!(chosen(saved("b", 98_000, 98_000, 110_000)), "n1", "its link is unknown for too long");
+}
+
+#[test]
 fn a_copy_that_looks_older_on_only_one_clock_is_not_given_up() {
     let at =
         |failed_at_s, offset_s: i64| DataCopy { clock_offset_ms: Some(offset_s * 1000), ..log(failed_at_s) };
