@@ -47,10 +47,10 @@ async fn plan(options: &ConnectOptions, restart: &Restart<'_>) -> Result<Option<
     let files = pool::info(options, "server").await.ok().and_then(|info| config_files(&info));
     let Some(server) = OnlyCopy::observe(options, files.as_ref()).await? else { return Ok(None) };
     let pause = server.pause(restart).await?;
-    match server.check_pause_of_rollback(restart).await {
-        Err(refusal) if !restart.is_waived => Err(refusal),
-        _ => Ok(Some(pause)),
+    if !restart.is_waived {
+        server.check_pause_of_rollback(restart).await?;
     }
+    Ok(Some(pause))
 }
 
 /// See [`Upkeep::stop_only_copy`](segue_store::upkeep::Upkeep::stop_only_copy).
