@@ -112,14 +112,16 @@ async fn stricter_limit(subject: &Subject<'_>, server: &Server<'_>) -> Option<Fi
     let last_limit = upkeep.last_known().and_then(|known| known.memory_limit);
     let config = StartConfig { host, upgrade, upkeep, last_limit };
     let outgrown = config.outgrown_limit(Vec::new(), CauseCode::MEMORY);
-    if upgrade.hooks.set_aside.is_built_in() {
-        return outgrown;
-    }
-    let alignment = config.trial(None).await;
-    match config.stricter_limit(&alignment, CauseCode::MEMORY).or(outgrown) {
-        None => config.unread_config(&alignment).await,
-        finding => finding,
-    }
+    let finding = if upgrade.hooks.set_aside.is_built_in() {
+        outgrown
+    } else {
+        let alignment = config.trial(None).await;
+        match config.stricter_limit(&alignment, CauseCode::MEMORY).or(outgrown) {
+            None => config.unread_config(&alignment).await,
+            finding => finding,
+        }
+    };
+    if finding.is_some() { finding } else { config.unseen_limit().await }
 }
 
 /// Returns the evidence that needs no snapshot, except in the preflight, which assesses the one that it saves.

@@ -106,6 +106,15 @@ impl StartConfig<'_> {
         )
     }
 
+    /// Names the risk that remains if [`Self::outgrown_limit`] finds none, because a limit may have been raised before the sidecar's
+    /// first poll.
+    pub async fn unseen_limit(&self) -> Option<Finding> {
+        self.wanted_limit().filter(|_| !self.host.keeps_configured_limit(&self.upgrade.hooks.start))?;
+        self.upkeep.usage(None).await.ok().filter(|usage| usage.evicts)?;
+        let text = "Segue can't see what the start hook does, and the server would evict keys if that sets a lower maxmemory than it runs with";
+        Some(Finding::note(text).with_remedy("check the hook if you have raised the limit at run time"))
+    }
+
     /// Returns whether `limit` evicts, and isn't known to be far above the server's data.
     pub fn may_evict_under(&self, limit: &MemoryLimit) -> bool {
         let usage_of = |data_bytes| Usage {

@@ -157,7 +157,8 @@ fn the_preflight_doubts_a_start_hook_only_once_the_earlier_limit_is_outgrown() -
     let site = deploy(CACHE, Hooks::OwnStart)?;
     sleep(POLLS_TIME);
     site.nodes[0].ask::<()>("CONFIG SET maxmemory 0")?;
-    site.upgrade("start --to redis-8.0")?;
+    let said = site.segue(0, "upgrade start --to redis-8.0 --wait")?;
+    ensure!(said.contains("would evict keys if that sets a lower maxmemory"), "{said}");
     site.upgrade("rollback")?;
 
     let site = deploy(CACHE, Hooks::OwnStart)?;
