@@ -1,11 +1,16 @@
-//! The exact command line of a unit that isn't running. `systemctl show` omits its quotes and the values of its variables.
+//! The exact command line of a unit. `systemctl show` omits its quotes and the values of its variables.
+
+use std::fs;
 
 use anyhow::{Context, Result};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::Unit;
+use super::{RUNTIME, TRANSIENT, Unit};
 use crate::command::{run, tool};
+
+/// Begins the comment in which the temporary drop-in lists the arguments that it adds.
+const APPENDED: &str = "# Appended by Segue: ";
 
 /// A property as `busctl --json` prints it.
 #[derive(Deserialize)]
@@ -19,8 +24,30 @@ impl Unit {
     /// # Errors
     /// systemd can't be queried, or can't expand the variables.
     pub fn command_line(&self) -> Result<Vec<String>> {
-        // Without a system bus, only arguments with spaces are split wrongly.
-        let words = self.exact_words().or_else(|_| self.words())?;
+        self.expanded(self.exact_words()?)
+    }
+
+    /// Like [`Self::command_line`], without the arguments that Segue has appended for one start.
+    ///
+    /// # Errors
+    /// systemd can't be queried, or can't expand the variables.
+    pub fn own_command_line(&self) -> Result<Vec<String>> {
+        self.expanded(without_appended(self.exact_words()?, &self.temporary_drop_in()))
+    }
+
+    /// Like [`Self::words`], without the arguments that Segue has appended for one start.
+    ///
+    /// # Errors
+    /// systemd can't be queried.
+    pub fn own_words(&self) -> Result<Vec<String>> {
+        Ok(without_appended(self.words()?, &self.temporary_drop_in()))
+    }
+
+    fn temporary_drop_in(&self) -> String {
+        fs::read_to_string(self.file(RUNTIME, TRANSIENT)).unwrap_or_default()
+    }
+
+    fn expanded(&self, words: Vec<String>) -> Result<Vec<String>> {
         if words.iter().all(|word| !word.contains('$')) {
             return Ok(words);
         }
@@ -29,6 +56,11 @@ impl Unit {
     }
 
     fn exact_words(&self) -> Result<Vec<String>> {
+        // Without a system bus, only arguments with spaces are split wrongly.
+        self.words_from_bus().or_else(|_| self.words())
+    }
+
+    fn words_from_bus(&self) -> Result<Vec<String>> {
         let mut starts: Value = self.bus_property("ExecStart")?;
         let arguments = starts.pointer_mut("/0/1").context("the unit has no ExecStart")?;
         Ok(serde_json::from_value(arguments.take())?)
@@ -59,5 +91,37 @@ impl Unit {
             name,
         ];
         Ok(serde_json::from_str::<Property<T>>(&run(&mut tool("busctl", &query))?)?.data)
+    }
+}
+
+/// Returns the lines of a drop-in that starts `command` with `more` arguments.
+pub(super) fn appending(command: &str, more: &[&str]) -> String {
+    let more = more.join(" ");
+    format!("{APPENDED}{more}\nExecStart=\nExecStart={command} {more}\n")
+}
+
+fn without_appended(mut words: Vec<String>, drop_in: &str) -> Vec<String> {
+    let listed = drop_in.lines().find_map(|line| line.strip_prefix(APPENDED)).unwrap_or_default();
+    let appended: Vec<_> = listed.split_whitespace().map(str::to_owned).collect();
+    // systemd may not have loaded the drop-in yet.
+    if words.ends_with(&appended) {
+        words.truncate(words.len() - appended.len());
+    }
+    words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_the_drop_in_has_appended_is_removed() {
+        let own = |loaded: &str, drop_in: &str| {
+            without_appended(loaded.split(' ').map(str::to_owned).collect(), drop_in).join(" ")
+        };
+        let drop_in = appending("db --size 1", &["--size", "2"]);
+        assert_eq!(own("db --size 1 --size 2", &drop_in), "db --size 1");
+        assert_eq!(own("db --size 1", &drop_in), "db --size 1");
+        assert_eq!(own("db --size 2", "[Service]\n"), "db --size 2");
     }
 }

@@ -163,16 +163,6 @@ impl Unit {
         Ok(words_of(&self.property("ExecStart")?))
     }
 
-    /// Returns the arguments in the unit's `ExecStart=` as they are written, without those that [`Self::relax`] has appended.
-    ///
-    /// # Errors
-    /// systemd can't be queried.
-    pub fn own_arguments(&self) -> Result<String> {
-        // Its files can't be listed if a drop-in was removed since the last reload, as by a staged switch. That has appended nothing.
-        let loaded = |_| Ok(self.words()?.get(1..).unwrap_or_default().join(" "));
-        self.start(&[TRANSIENT]).map(|start| start.arguments).or_else(loaded)
-    }
-
     /// Returns the account that the unit runs its process as.
     ///
     /// # Errors
@@ -287,8 +277,7 @@ impl Unit {
         let mut text = self.down_condition() + RELAXED;
         if !more.is_empty() {
             let Start { prefixes, program, arguments } = self.start(&[TRANSIENT])?;
-            text +=
-                &format!("ExecStart=\nExecStart=\"{prefixes}{program}\" {arguments} {}\n", more.join(" "));
+            text += &command_line::appending(&format!("\"{prefixes}{program}\" {arguments}"), more);
         }
         self.drop_in(RUNTIME, TRANSIENT, Some(&text))
     }

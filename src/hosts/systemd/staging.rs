@@ -13,7 +13,10 @@ use std::{
 use anyhow::{Context, Result};
 use segue_base::atomic_file::write_public;
 
-use super::{PERSISTENT, RELAXED, RELEASE, RUNTIME, Start, TRANSIENT, Unit, escaped, libraries_of};
+use super::{
+    PERSISTENT, RELAXED, RELEASE, RUNTIME, Start, TRANSIENT, Unit, command_line::appending, escaped,
+    libraries_of,
+};
 
 const STAGES: &str = "/run/segue-stages";
 /// A link to the next binary. It exists once systemd has loaded the drop-in.
@@ -43,10 +46,9 @@ impl Unit {
         let link = self.link_for(next);
         relink(current, &link)?;
         // With `@`, the server learns its real path.
-        let command =
-            format!("\"{prefixes}@{}\" \"{}\" {arguments} $SEGUE_ARGUMENTS", escaped(&link), escaped(next));
-        let mut text = self.down_condition();
-        text += &format!("{RELAXED}ExecStart=\nExecStart={command}\nEnvironment=SEGUE_ARGUMENTS=\n");
+        let command = format!("\"{prefixes}@{}\" \"{}\" {arguments}", escaped(&link), escaped(next));
+        let mut text = self.down_condition() + RELAXED + &appending(&command, &["$SEGUE_ARGUMENTS"]);
+        text += "Environment=SEGUE_ARGUMENTS=\n";
         for file in [ARGUMENTS, LIBRARIES] {
             text += &format!("EnvironmentFile=-{}\n", stage.join(file).display());
         }

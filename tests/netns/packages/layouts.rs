@@ -280,16 +280,24 @@ fn a_units_command_line_does_not_undo_what_the_data_depends_on() -> Result<()> {
     server.start_store("apt", &server.host)?;
     server.run(
         "systemctl disable --now redis-sentinel && \
-         sed '/^ExecStart=/s/$/ --maxmemory 10mb --maxmemory-policy allkeys-lru --appendonly yes/' \
+         echo 'OPTIONS=--maxmemory 10mb --dbfilename dump.rdb --dir /var/lib/redis' >/etc/default/redis-options && \
+         sed '/^ExecStart=/s|$| --maxmemory-policy allkeys-lru --appendonly yes $OPTIONS\\nEnvironmentFile=/etc/default/redis-options|' \
          /lib/systemd/system/redis-server.service >/etc/systemd/system/redis-server.service && \
+         echo 'enable-protected-configs yes' >>/etc/redis/redis.conf && install -d -o redis /var/lib/redis/moved && \
          systemctl daemon-reload && systemctl restart redis-server",
     )?;
     site.expect(DEPLOY, 0, &["ready:"])?;
     server.run(
-        "redis-cli config set maxmemory 0 appendonly no && for n in $(seq 40); do redis-cli setrange large-$n 500000 x; done",
+        "redis-cli config set maxmemory 0 appendonly no dir /var/lib/redis/moved dbfilename 'my dump.rdb'",
     )?;
+    server.run("for n in $(seq 40); do redis-cli setrange large-$n 500000 x; done")?;
+    site.expect(START, 4, &["its unit has another --dbfilename"])?;
+    server.run("redis-cli config set dbfilename new.rdb")?;
+    server.run("echo 'OPTIONS=--slaveof db2 6379' >>/etc/default/redis-options")?;
+    site.expect(START, 4, &["has --replicaof"])?;
+    server.run("sed -i /slaveof/d /etc/default/redis-options")?;
     let assert_kept = |command, release| {
-        site.expect(command, 0, &["--maxmemory 0"])?;
+        site.expect(command, 0, &["--dbfilename new.rdb --dir /var/lib/redis/moved --maxmemory 0"])?;
         server.assert_serves(STORE_PORT, release)?;
         assert_eq!(server.run("redis-cli keys 'large-*' | wc -l")?, "40\n", "after {command}");
         anyhow::Ok(())

@@ -19,7 +19,7 @@ use super::{
     restart::save_snapshot,
     room,
     server::Running,
-    unit_options::unit_options,
+    unit_options::UnitOptions,
 };
 use crate::{
     assess::{self, Estimator, Reader},
@@ -112,10 +112,12 @@ impl Node<'_> {
         let mut files = server.read()?;
         changes.apply(&mut files, build.level()?, &record.edits);
         let mut settings = record.before.clone();
-        let names = record.before.keys().map(String::as_str).chain(["maxmemory", "maxmemory-policy"]);
+        let limits = ["maxmemory", "maxmemory-policy"];
+        let names = record.before.keys().map(String::as_str).chain(limits);
         settings.extend(names.filter_map(|name| Some((name.to_owned(), files.config.value(name)?))));
-        let given = unit_options(server)?.into_iter().chain(self.unit_overrides(record)?);
-        settings.extend(given.filter(|(name, _)| ["maxmemory", "maxmemory-policy"].contains(&&**name)));
+        let given = UnitOptions::of(server.service.unit.as_ref())?;
+        settings.extend(limits.into_iter().filter_map(|name| Some((name.to_owned(), given.value(name)?))));
+        settings.extend(self.limit_overrides(&given));
 
         let modules = changes.loaded.as_deref().unwrap_or_default();
         let estimator = Estimator {

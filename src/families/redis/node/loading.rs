@@ -11,6 +11,7 @@ use super::{
     Node,
     record::{Record, Side},
     server::Server,
+    unit_options::UnitOptions,
 };
 use crate::{
     only_copy::kept,
@@ -77,9 +78,8 @@ impl Node<'_> {
         let rights = || {
             let Some(record) = self.stored_record()? else { return Ok(None) };
             let server = record.server()?;
-            let words =
-                server.service.unit.as_ref().map(|unit| unit.words()).transpose()?.unwrap_or_default();
-            if words.iter().any(|word| word == "--user" || word == "--aclfile") {
+            let given = UnitOptions::of(server.service.unit.as_ref())?;
+            if given.is_incomplete || given.has("user") || given.has("aclfile") {
                 return Ok(None);
             }
             let mut files = server.read()?;

@@ -13,7 +13,7 @@
 //! | `failed` | examines, kills and deposes a server that has failed |
 //! | `unexamined` | catches up with the changes to such a server since its record |
 //! | `align` | edits the settings on which the only copy depends, if `set_aside` is a hook |
-//! | `unit_options` | overrides a unit's command line where the data depends on that |
+//! | `unit_options`, `unit_overrides` | read a unit's command line, and override it where the data depends on that |
 //! | `loading` | keeps the only copy's files until they are loaded |
 //! | `neighbours`, `placement` | find the host's other servers, and decide whether to install a build or run it from a copy |
 //! | `install` | switches the server and its Sentinels to a build |
@@ -47,7 +47,8 @@ mod server;
 mod stop;
 mod supervised;
 mod unexamined;
-mod unit_options;
+pub(crate) mod unit_options;
+mod unit_overrides;
 
 use std::{
     fs::{self, File},
@@ -299,7 +300,8 @@ impl Node<'_> {
         let hooks = &self.upgrade.hooks;
         if hooks.stop.is_built_in() || hooks.start.is_built_in() {
             self.check_supervisor(&running.server)?;
-            running.check_control()?;
+            running.check_control(&self.upgrade.ignore_settings)?;
+            self.note_unknown_options(&running);
             self.note_lost_properties(&running.server);
         }
         if hooks.save_snapshot.as_ref().is_some_and(Hook::is_built_in) {
@@ -347,6 +349,17 @@ impl Node<'_> {
         }
     }
 
+    fn note_unknown_options(&self, running: &Running) {
+        if let Some(Unit(unit)) = running.server.service.unit.as_ref().filter(|_| running.given.is_incomplete)
+        {
+            self.reporter.warn(format!(
+                "systemd-run can't expand the variables in the ExecStart of {unit}; if they set maxmemory or the data files, a \
+                 restart undoes later changes of those, and can lose keys: move such options to {}",
+                running.server.config.display()
+            ));
+        }
+    }
+
     /// Records the running server, and checks that the next build can take over its files. Changes nothing else.
     async fn examine(&self) -> Result<()> {
         let mut record = self.record().await?;
@@ -354,6 +367,9 @@ impl Node<'_> {
         if record.moving.is_some() {
             // A boot has started the server in the place that it is leaving.
             return Ok(());
+        }
+        if self.has_only_copy(&record) {
+            self.check_unit_overrides(&running)?;
         }
         self.plan_target(&mut record, &running).await?;
         record.skips_save =

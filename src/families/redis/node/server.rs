@@ -17,18 +17,20 @@ use segue_hosts::{
     supervisor::Supervisor,
     systemd::{Socket, Unit},
 };
-use segue_redis::releases::settings::portable_name;
 use segue_store::{
     control::StartRole, driver::ConnectOptions, switchover::parking_address, upkeep::Settings,
 };
 use serde::{Deserialize, Serialize};
 
-use super::builds::{Build, renamed};
+use super::{
+    builds::{Build, renamed},
+    unit_options::UnitOptions,
+};
 use crate::{
     connection::Connection,
     files::{ConfigFiles, DataFiles, Word, path_of, role_file},
     info::Info,
-    server::effective::{Effective, PLACES, normalized},
+    server::effective::{Effective, PLACES, is_ignored, normalized},
     upkeep::{align_copied, align_role},
 };
 
@@ -91,8 +93,7 @@ pub struct Running {
     pub server: Server,
     pub files: ServerFiles,
     pub effective: Effective,
-    /// The options on the command line of the server's systemd unit, each with its arguments.
-    pub given: Vec<(String, Vec<Word>)>,
+    pub given: UnitOptions,
 }
 
 pub fn is_sentinel(process: Process) -> bool {
@@ -370,25 +371,18 @@ impl Running {
             .service
             .account
             .run(|| ServerFiles::with_acl(config, effective.settings.get("aclfile").cloned()))?;
-        let mut given: Vec<(String, Vec<Word>)> = Vec::new();
-        for word in server.service.unit.iter().flat_map(|unit| unit.words()).flatten() {
-            match (word.strip_prefix("--"), given.last_mut()) {
-                (Some(name), _) => given.push((portable_name(name), Vec::new())),
-                (None, Some((_, arguments))) if !word.starts_with('$') => arguments.push(word.into()),
-                _ => {}
-            }
-        }
+        let given = UnitOptions::of(server.service.unit.as_ref())?;
         Ok(Self { connection, info, server, files, effective, given })
     }
 
     /// Checks that Segue can stop the server and restart it in a different role.
-    pub fn check_control(&self) -> Result<()> {
+    pub fn check_control(&self, ignored: &[String]) -> Result<()> {
         self.server.service.check_rights()?;
         let (Some(unit), config) = (&self.server.service.unit, self.server.config.display()) else {
             return Ok(());
         };
         ensure!(
-            self.given.iter().all(|(name, _)| name != "replicaof"),
+            !self.given.has("replicaof") || is_ignored("replicaof", ignored),
             "{0} has --replicaof, which would undo a change of roles: move it to {config} (systemctl edit --full {0})",
             unit.0
         );
@@ -406,8 +400,7 @@ impl Running {
         if self.effective.has_config {
             return self.effective.text("save").is_empty();
         }
-        let given = self.given.iter().rfind(|(name, _)| name == "save").map(|(_, words)| words.concat());
-        match given.or_else(|| self.files.config.value("save")) {
+        match self.given.value("save").or_else(|| self.files.config.value("save")) {
             Some(points) => points.is_empty(),
             // Before 6.2, any config file replaces the default save points.
             None => !self.info.is_since(6, 2),
@@ -455,7 +448,7 @@ impl Running {
     /// Returns the current settings, except for those on the command line.
     fn settings_for_files(&self) -> Settings {
         let mut settings = self.effective.settings.clone();
-        settings.retain(|name, _| self.given.iter().all(|(given, _)| given != name));
+        settings.retain(|name, _| !self.given.has(name));
         settings
     }
 }

@@ -51,6 +51,7 @@ impl Node<'_> {
     pub(super) async fn check_only_copy(&self) -> Result<()> {
         let to = self.request.to.as_deref().map(str::parse::<Release>).transpose()?;
         let running = self.observe().await.ok();
+        running.iter().try_for_each(|running| self.check_unit_overrides(running))?;
         let files = running.as_ref().map(|running| &running.files.config);
         if let Some(server) = OnlyCopy::observe(&self.options, files).await? {
             let has_unit = running.as_ref().is_some_and(|running| running.server.service.unit.is_some());

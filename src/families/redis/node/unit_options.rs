@@ -1,108 +1,95 @@
-//! Keeps the command line of a server's unit from undoing a change that its data depends on. No edit of the config could do that.
-
-use std::os::unix::ffi::OsStrExt;
+//! The options on the command line of a server's unit, which take precedence over its config.
 
 use anyhow::Result;
-use segue_store::{failure::MemoryLimit, upkeep::Settings};
+use segue_hosts::{account::Account, systemd::Unit};
+use segue_redis::releases::settings::portable_name;
 
-use super::{Node, record::Record, server::Server};
-use crate::{
-    files::{DataFiles, bytes_of, vital},
-    server::effective::is_ignored,
-};
+use crate::files::Word;
 
-impl Node<'_> {
-    /// Returns the options that the next start has to append to the unit's command line.
-    pub(super) fn unit_overrides(&self, record: &Record) -> Result<Settings> {
-        let given = unit_options(record.server()?)?;
-        if given.is_empty() {
-            return Ok(given);
+#[derive(Clone, Default)]
+pub struct UnitOptions {
+    /// Each option's portable name, with its arguments.
+    options: Vec<(String, Vec<Word>)>,
+    /// Whether the command line has variables that couldn't be expanded, and that may add further options.
+    pub is_incomplete: bool,
+}
+
+impl UnitOptions {
+    /// Reads the options of a server's unit, if it has one, including those from variables.
+    pub fn of(unit: Option<&Unit>) -> Result<Self> {
+        let Some(unit) = unit else { return Ok(Self::default()) };
+        let literal = Self::literal(unit)?;
+        // Only root can have systemd expand them.
+        if !literal.is_incomplete || Account::own().uid != 0 {
+            return Ok(literal);
         }
-        let data = if self.upgrade.hooks.set_aside.is_built_in() {
-            Some(record.data.clone())
-        } else {
-            self.has_only_copy(record).then(|| self.newest_files(record)).transpose()?
-        };
-        let mut overrides = overrides(&given, data.as_ref(), self.request.memory_limit.as_ref());
-        overrides.retain(|name, _| !is_ignored(name, &self.upgrade.ignore_settings));
-        Ok(overrides)
+        // A rollback has to go on without the system bus. The preflight reports what is incomplete.
+        Ok(unit.own_command_line().map_or(literal, |words| Self::parse(&words)))
     }
-}
 
-/// Returns the options on the command line of the server's unit, each with its first argument.
-pub(super) fn unit_options(server: &Server) -> Result<Settings> {
-    let Some(unit) = &server.service.unit else { return Ok(Settings::new()) };
-    Ok(options_in(&unit.own_arguments()?))
-}
-
-fn options_in(arguments: &str) -> Settings {
-    let words: Vec<_> = arguments.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
-    let option = |[name, value]: &[&str; 2]| {
-        Some((name.strip_prefix("--")?.to_ascii_lowercase(), value.as_bytes().to_vec()))
-    };
-    words.array_windows().filter_map(option).collect()
-}
-
-/// Returns those of the `given` options that need another value, so that the server loads `data` and has at least its `last` limit.
-fn overrides(given: &Settings, data: Option<&DataFiles>, last: Option<&MemoryLimit>) -> Settings {
-    let mut needed = Settings::new();
-    if let Some(data) = data {
-        needed.insert("appendonly".to_owned(), if data.appends { "yes" } else { "no" }.into());
-        needed.insert("dbfilename".to_owned(), data.snapshot.as_os_str().as_bytes().into());
+    /// Reads the options that are spelled out in the unit. Arguments from variables are omitted.
+    pub fn literal(unit: &Unit) -> Result<Self> {
+        let mut words = unit.own_words()?;
+        let is_incomplete = words.iter().any(|word| word.contains('$'));
+        words.retain(|word| !word.starts_with('$'));
+        Ok(Self { is_incomplete, ..Self::parse(&words) })
     }
-    if let Some(last) = last {
-        needed.insert("maxmemory-policy".to_owned(), vital::portable_policy(last).into());
-        let given_bytes = given.get("maxmemory").and_then(|value| bytes_of(value));
-        if given_bytes.is_none() || !vital::has_room(given_bytes, last.bytes) {
-            needed.insert("maxmemory".to_owned(), last.bytes.to_string().into());
+
+    pub fn parse(words: &[impl AsRef<str>]) -> Self {
+        let mut options: Vec<(String, Vec<Word>)> = Vec::new();
+        for word in words.iter().map(AsRef::as_ref) {
+            if let Some(option) = word.strip_prefix("--") {
+                // The server reads this word like a config line, so it may include arguments.
+                let mut parts = option.split_whitespace();
+                let name = portable_name(parts.next().unwrap_or_default());
+                options.push((name, parts.map(Word::from).collect()));
+            } else if let Some((_, arguments)) = options.last_mut() {
+                arguments.push(word.into());
+            }
         }
+        Self { options, is_incomplete: false }
     }
-    needed.retain(|name, value| given.get(name).is_some_and(|given| given != value) && is_plain(value));
-    needed
-}
 
-/// Returns whether systemd and the server both take `value` for one literal word. Root writes it to the unit, but doesn't control it.
-fn is_plain(value: &[u8]) -> bool {
-    let is_literal = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
-    value.first().is_some_and(u8::is_ascii_alphanumeric) && value.iter().all(is_literal)
+    pub fn iter(&self) -> impl Iterator<Item = &(String, Vec<Word>)> {
+        self.options.iter()
+    }
+
+    pub fn has(&self, name: &str) -> bool {
+        self.iter().any(|(given, _)| given == name)
+    }
+
+    /// Returns the arguments of the option's last occurrence, separated by spaces.
+    pub fn value(&self, name: &str) -> Option<Word> {
+        let (_, arguments) = self.options.iter().rfind(|(given, _)| given == name)?;
+        Some(arguments.join(&b' '))
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
 
-    fn appended(arguments: &str, snapshot: &str, (bytes, policy): (u64, &str)) -> String {
-        let data = DataFiles { snapshot: snapshot.into(), ..DataFiles::of(&Settings::new()) };
-        let found = overrides(&options_in(arguments), Some(&data), Some(&vital::memory_limit(bytes, policy)));
-        let option = |(name, value): (&String, &Vec<u8>)| format!("--{name} {}", value.escape_ascii());
-        found.iter().map(option).collect::<Vec<_>>().join(" ")
+    #[test]
+    fn an_option_is_found_however_it_is_spelled() {
+        let words =
+            ["db", "db.conf", "--MaxMemory", "1", "--maxmemory 2", "--SlaveOf", "a", "1", "--save", ""];
+        let options = UnitOptions::parse(&words);
+        assert_eq!(options.value("maxmemory"), Some("2".into()));
+        assert_eq!(options.value("replicaof"), Some("a 1".into()));
+        assert_eq!(options.value("save"), Some(Word::new()));
+        assert!(!options.has("db.conf"));
     }
 
-    #[test]
-    fn only_options_that_the_unit_has_are_overridden() {
-        for (arguments, last, expected) in [
-            ("redis.conf --supervised systemd", (0, "allkeys-lru"), ""),
-            ("redis.conf --maxmemory 1kb", (1024, "allkeys-lru"), ""),
-            ("redis.conf --maxmemory 2kb", (1024, "allkeys-lru"), ""),
-            ("redis.conf --maxmemory 2kb --MaxMemory \"1kb\"", (1025, "allkeys-lru"), "--maxmemory 1025"),
-            ("redis.conf --maxmemory ${LIMIT}", (0, "allkeys-lru"), "--maxmemory 0"),
-            ("--maxmemory-policy allkeys-lru", (9, "volatile-lrm"), "--maxmemory-policy volatile-lru"),
-            ("--appendonly no --dbfilename new.rdb", (0, "noeviction"), ""),
-            (
-                "--appendonly yes --dbfilename a.rdb",
-                (0, "noeviction"),
-                "--appendonly no --dbfilename new.rdb",
-            ),
-        ] {
-            assert_eq!(appended(arguments, "new.rdb", last), expected, "{arguments}");
-        }
-    }
-
-    #[test]
-    fn no_value_adds_anything_else_to_the_unit() {
-        for value in ["a\nExecStartPre=+/bin/true", "a ; b", "a$HOME", "a%h", "--port", ""] {
-            let arguments = "--dbfilename a.rdb --maxmemory-policy noeviction";
-            assert_eq!(appended(arguments, value, (9, value)), "", "{value:?}");
+    proptest! {
+        #[test]
+        fn the_last_option_counts_whatever_precedes_it(
+            mut words in prop::collection::vec("(--)?.{0,8}", 0..6),
+            value in "[^-].{0,8}",
+        ) {
+            words.extend(["--dbfilename".to_owned(), value.clone()]);
+            prop_assert_eq!(UnitOptions::parse(&words).value("dbfilename"), Some(value.into_bytes()));
         }
     }
 }
