@@ -126,7 +126,7 @@ impl StepContext<'_> {
         match copy.source {
             CopySource::Memory if copy.had_log => Some(FileKind::Log),
             CopySource::Log => Some(FileKind::Log),
-            CopySource::Snapshot if !copy.had_log => Some(FileKind::Snapshot),
+            CopySource::Snapshot => Some(FileKind::Snapshot),
             _ => None,
         }
     }

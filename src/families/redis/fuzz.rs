@@ -8,9 +8,9 @@ use super::{
     sentinels::Hello,
     upkeep::health,
 };
-use crate::info::Info;
+use crate::{info::Info, node::unit_options::UnitOptions};
 
-/// Feeds `text` to every parser of textual server replies, and to the config line parser.
+/// Feeds `text` to every parser of textual server replies, and to those of config lines and of a unit's options.
 pub fn fuzz_answer(text: &str) {
     let info = Info::from(text.to_owned());
     drop((info.status(), info.replicas(), info.databases(), info.calls(), unserved(&info)));
@@ -20,8 +20,9 @@ pub fn fuzz_answer(text: &str) {
         assert_eq!(split(&join(&words)), Some(words));
     }
     drop((header::in_head(text.as_bytes()), header::position_in(text.as_bytes())));
-    drop((health::workload(&info), health::end_in(text, 1)));
+    drop((health::workload(&info), health::end_in(text, 1), health::ends_without_aof(text)));
     drop((StartFailure::in_log(text, true), isolate_nodes(text.as_bytes())));
+    drop(UnitOptions::parse(&text.split('\0').collect::<Vec<_>>()).value("dir"));
     drop(census::count(&[text.to_owned()]));
     let view = View::parse(text);
     drop((view.myself(), view.masters()));

@@ -19,6 +19,7 @@ const ROLLBACK: &str = "upgrade rollback --wait --timeout 3m";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Hooks {
+    None,
     /// `[upgrade.host]` does all other steps.
     SetAside,
     /// The sample hooks do every step without a helper, and the one that starts the server restores its old config.
@@ -34,8 +35,11 @@ fn deploy(config: &str, hooks: Hooks) -> Result<Site> {
     let (dir, file) = (dir.display(), file.display());
     let [process, set_aside, select_files] = ["store-process.sh", "set-aside.sh", "start-store.sh"]
         .map(|name| workspace().join("config/hooks").join(name).display().to_string());
-    let mut lines = vec![format!("set_aside={set_aside} {{data}} {{release}} {dir}")];
-    if hooks != Hooks::SetAside {
+    let mut lines = Vec::new();
+    if hooks != Hooks::None {
+        lines.push(format!("set_aside={set_aside} {{data}} {{release}} {dir}"));
+    }
+    if matches!(hooks, Hooks::All | Hooks::OwnStart) {
         let mut start = format!("{process} start {{release}} {program} {file} {dir} {{store_port}}");
         if hooks == Hooks::OwnStart {
             let script = site.root().join("own-start.sh");
@@ -230,6 +234,24 @@ fn a_log_that_was_turned_off_does_not_hide_a_newer_snapshot() -> Result<()> {
             server.ask::<String>("GET kept")? == "new" && said.contains("the snapshot"),
             "{hooks:?}: {said}"
         );
+    }
+    Ok(())
+}
+
+#[test]
+fn a_log_that_was_turned_off_just_before_a_shutdown_yields_to_its_snapshot() -> Result<()> {
+    for hooks in [Hooks::None, Hooks::SetAside, Hooks::All] {
+        let site = deploy("appendonly yes\n", hooks)?;
+        let server = &site.nodes[0];
+        site.upgrade("start --to redis-8.0")?;
+        server.ask::<()>("SET kept old")?;
+        sleep(POLLS_TIME);
+        ["CONFIG SET appendonly no", "SET kept new"]
+            .iter()
+            .try_for_each(|command| server.ask::<()>(command))?;
+        let _closes = server.ask::<()>("SHUTDOWN SAVE");
+        let said = site.segue(0, ROLLBACK)?;
+        ensure!(server.ask::<String>("GET kept")? == "new", "{hooks:?}: {said}");
     }
     Ok(())
 }

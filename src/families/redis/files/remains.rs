@@ -21,6 +21,8 @@ pub(crate) struct FileEvidence<'a> {
     pub configured_name: Option<&'a [u8]>,
     pub recorded_at: Option<SystemTime>,
     pub polled: &'a PolledFiles,
+    /// Whether the server has logged a last shutdown with `appendonly no`.
+    pub has_exited_without_log: bool,
 }
 
 /// What is known about a failed server's `appendonly`, apart from its files.
@@ -65,7 +67,9 @@ impl DataFiles {
                 newest.snapshot = name;
             }
         }
-        newest.appends = newest.is_log_in_use(dir, &evidence.of_log());
+        // The shutdown may have been that of an earlier process.
+        let has_final_snapshot = evidence.has_exited_without_log && newest.is_log_outdated(dir);
+        newest.appends = !has_final_snapshot && newest.is_log_in_use(dir, &evidence.of_log());
         newest
     }
 
@@ -94,17 +98,21 @@ impl DataFiles {
     /// Returns whether the append-only files have the newest data, although `appendonly` may have changed since it was recorded.
     fn is_log_in_use(&self, dir: &Path, evidence: &LogEvidence) -> bool {
         let appended_at = self.appended_at(dir);
-        // A conversion preserves the time in the snapshot's header.
-        let is_outdated = saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > appended_at);
         // A leftover can have any time before that.
         let is_written_since = evidence.seen_at.is_some_and(|at| appended_at > at);
-        let has_later_writes =
-            (self.appends || is_written_since) && !is_outdated && !self.log_parts(dir).is_empty();
+        let has_later_writes = (self.appends || is_written_since)
+            && !self.is_log_outdated(dir)
+            && !self.log_parts(dir).is_empty();
         let is_on = match evidence.polled {
             Some(is_on) => is_on,
             None => self.appends && evidence.configured != Some(false),
         };
         is_on && self.has_log(dir) || has_later_writes
+    }
+
+    fn is_log_outdated(&self, dir: &Path) -> bool {
+        // A conversion preserves the time in the snapshot's header.
+        saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > self.appended_at(dir))
     }
 
     /// Returns whether `name` is a snapshot that was begun after the recorded one.
@@ -148,6 +156,32 @@ mod tests {
 
     use super::*;
 
+    const fn only(polled: &PolledFiles) -> FileEvidence<'_> {
+        FileEvidence {
+            config: None,
+            configured_name: None,
+            recorded_at: None,
+            polled,
+            has_exited_without_log: false,
+        }
+    }
+
+    #[test]
+    fn a_logged_shutdown_overrides_the_last_poll_only_if_its_snapshot_is_newer() {
+        let polled = &PolledFiles { used_log: Some(true), ..PolledFiles::default() };
+        for (has_exited_without_log, saved_s, appends) in
+            [(true, 3, false), (true, 1, true), (false, 3, true)]
+        {
+            let dir = tempfile::tempdir().unwrap();
+            for (name, at_s) in [("dump.rdb", saved_s), ("appendonly.aof", 2)] {
+                let file = fs::File::create(dir.path().join(name)).unwrap();
+                file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(at_s)).unwrap();
+            }
+            let evidence = FileEvidence { has_exited_without_log, ..only(polled) };
+            assert_eq!(DataFiles::of(&Settings::new()).newest(dir.path(), &evidence).appends, appends);
+        }
+    }
+
     #[test]
     fn a_log_is_in_use_according_to_the_latest_evidence() {
         const YES: Option<bool> = Some(true);
@@ -189,8 +223,7 @@ mod tests {
         let minute = Duration::from_mins(1);
         for (at, expected) in [(SystemTime::now() - minute, None), (SystemTime::now() + minute, Some(true))] {
             let polled = &PolledFiles { used_log: Some(true), snapshot: None, at: Some(at) };
-            let evidence =
-                FileEvidence { config: Some(&config), configured_name: None, recorded_at: None, polled };
+            let evidence = FileEvidence { config: Some(&config), ..only(polled) };
             assert_eq!(evidence.of_log().polled, expected);
         }
     }
@@ -204,8 +237,7 @@ mod tests {
         }
         let newest = |name: &str| {
             let polled = &PolledFiles { snapshot: Some(name.into()), ..PolledFiles::default() };
-            let evidence = FileEvidence { config: None, configured_name: None, recorded_at: None, polled };
-            DataFiles::of(&Settings::new()).newest(dir.path(), &evidence).snapshot
+            DataFiles::of(&Settings::new()).newest(dir.path(), &only(polled)).snapshot
         };
         assert_eq!(newest("newer.rdb"), Path::new("newer.rdb"));
         for name in ["older.rdb", "missing.rdb", dir.path().join("newer.rdb").to_str().unwrap()] {

@@ -8,11 +8,14 @@ use anyhow::Result;
 use segue_store::{failure::MemoryLimit, upkeep::Settings};
 
 use super::{
-    Node,
+    Node, left_log,
     record::Record,
     server::{Server, ServerFiles},
 };
-use crate::files::{DataFiles, FileEvidence, path_of, vital::lacking_limit};
+use crate::{
+    files::{DataFiles, FileEvidence, path_of, vital::lacking_limit},
+    upkeep::health,
+};
 
 impl Node<'_> {
     /// Returns the files with the newest data. `appends` is set if those are the append-only files.
@@ -21,6 +24,7 @@ impl Node<'_> {
         let config = server.read().ok().map(|files| files.config);
         let examined = record.examined.as_ref();
         let present_name = config.as_ref().and_then(|config| config.value("dbfilename"));
+        let logged = left_log::recent_lines(server, record.left_log.as_ref())?;
         let evidence = FileEvidence {
             // Without the earlier value, a name in the config may be one that the command line overrides.
             configured_name: match examined {
@@ -30,6 +34,7 @@ impl Node<'_> {
             config: config.as_ref(),
             recorded_at: examined.map(|examined| examined.at),
             polled: &self.request.polled,
+            has_exited_without_log: logged.is_some_and(|lines| health::ends_without_aof(&lines)),
         };
         server.service.account.run(|| Ok(record.data.newest(&server.dir, &evidence)))
     }

@@ -111,7 +111,7 @@ impl HealthControl for RedisDriver {
     }
 }
 
-fn read_log(settings: &Settings) -> Option<String> {
+pub(super) fn read_log(settings: &Settings) -> Option<String> {
     let (dir, file) = settings.get("dir").zip(settings.get("logfile"))?;
     end_of_log(&path_of(dir).join(path_of(file)))
 }
@@ -223,6 +223,16 @@ pub fn end_in(log: &str, pid: u64) -> LoggedEnd {
     LoggedEnd { end: end_after(&own_lines), successors: successors.len() }
 }
 
+/// Returns whether the `log` ends with a shutdown that has saved a snapshot, but had no append-only file to sync.
+pub fn ends_without_aof(log: &str) -> bool {
+    let Some((_, shutdown)) = log.rsplit_once("User requested shutdown") else { return false };
+    let has_exited = shutdown.lines().last().is_some_and(|line| line.contains("ready to exit"));
+    // Both lines have the same log level.
+    has_exited
+        && shutdown.contains("Saving the final RDB snapshot")
+        && !shutdown.contains("fsync() on the AOF")
+}
+
 fn pid_in(line: &str) -> Option<u64> {
     line.split_once(':')?.0.parse().ok()
 }
@@ -309,6 +319,22 @@ mod tests {
         assert_eq!(end_in(log, 71).end, ProcessEnd::Crashed { signal: None });
         assert_eq!(end_in(log, 72).end, ProcessEnd::Crashed { signal: Some(11) });
         assert_eq!(end_in(log, 73).end, ProcessEnd::Unknown, "the log was rotated");
+    }
+
+    #[test]
+    fn only_a_complete_shutdown_with_a_save_shows_that_the_aof_was_off() {
+        let [request, sync, save, exit] = [
+            "7:M 04 Jan 2027 10:00:00.000 # User requested shutdown...\n",
+            "7:M 04 Jan 2027 10:00:00.000 * Calling fsync() on the AOF file.\n",
+            "7:M 04 Jan 2027 10:00:00.000 * Saving the final RDB snapshot before exiting.\n",
+            "7:M 04 Jan 2027 10:00:01.000 # Redis is now ready to exit, bye bye...\n",
+        ];
+        assert!(ends_without_aof(&[request, sync, save, request, save, exit].concat()));
+        let next_start = "8:M 04 Jan 2027 10:00:02.000 * Ready to accept connections\n";
+        for lines in [&[request, sync, save, exit][..], &[request, exit], &[request, save, exit, next_start]]
+        {
+            assert!(!ends_without_aof(&lines.concat()), "{lines:?}");
+        }
     }
 
     #[test]

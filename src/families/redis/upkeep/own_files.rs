@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use segue_hosts::account::Account;
 use segue_store::failure::{AlignMode, Alignment, FileClues, MemoryLimit};
 
+use super::health;
 use crate::files::{
     ConfigFiles, DataFiles, FileEvidence, path_of, role_file,
     vital::{self, Vitals},
@@ -41,6 +42,8 @@ impl OwnFiles {
                 configured_name: None,
                 recorded_at: *recorded_at,
                 polled,
+                has_exited_without_log: health::read_log(settings)
+                    .is_some_and(|log| health::ends_without_aof(&log)),
             };
             data = data.newest(dir, &evidence);
         }
