@@ -164,6 +164,7 @@ impl Links for Handle {
     fn inform(&self, agreed: Agreed) {
         let sidecar = &mut self.lock().sidecars[self.node];
         (sidecar.accepts_losses, sidecar.agreed_master) = (agreed.accepts_losses, agreed.master);
+        sidecar.held = agreed.sync_rules.held;
     }
 
     async fn pin_release(&self, release: Option<Release>, _: String) {

@@ -493,6 +493,20 @@ fn a_master_that_others_have_restored_does_not_restart_as_a_replica_of_its_held_
 }
 
 #[test]
+fn a_master_that_cannot_save_its_role_does_not_sync_from_a_successor_that_was_promoted_late() {
+    // The rollback's promotion arrives just after the restored master has restarted with its original config.
+    let setup = faults! {
+        At(Announce) => Nothing Target, 1;
+        At(Promote) => DropIncoming Node(0), 18;
+        After(16_000) => KillServer Node(1), 1;
+    };
+    let shape = Shape { servers: 2, shards: 1 };
+    let setup =
+        Setup { shape, config_writer: ConfigWriter::Server, rolls_back: true, is_durable: true, ..setup };
+    assert_never(&run(&setup, Seen::RolledBack), Seen::SyncedFromHeld);
+}
+
+#[test]
 fn others_do_not_restore_a_master_while_its_held_successor_is_silent() {
     let setup = faults! {
         At(Hold) => KillSidecar Target, 30;

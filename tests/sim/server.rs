@@ -359,15 +359,16 @@ impl World {
         }
     }
 
-    /// Returns whether a relay keeps the master, which has restarted as a replica, from syncing from another replica.
+    /// Returns whether a relay keeps the master, which has restarted as a replica, from syncing from another replica or a held successor.
     fn refuses_restarted_master(&self, at: usize, source: usize) -> bool {
-        let knows_master = |node: usize| {
+        let refuses = |node: usize| {
             let sidecar = &self.sidecars[node];
-            sidecar.is_pinned && sidecar.agreed_master.as_ref() == Some(&self.names[at])
+            let is_unfit = !self.servers[source].is_master() || sidecar.held.contains(&self.names[source]);
+            is_unfit && sidecar.is_pinned && sidecar.agreed_master.as_ref() == Some(&self.names[at])
         };
         let server = &self.servers[at];
         let requests_sync = server.has_configured_role() && !server.is_linked && server.data != Data::EMPTY;
-        requests_sync && !self.servers[source].is_master() && (knows_master(at) || knows_master(source))
+        requests_sync && (refuses(at) || refuses(source))
     }
 
     fn should_know_master(&self, node: usize, master: usize) -> bool {

@@ -95,6 +95,7 @@ pub struct Sidecar {
     pub is_pinned: bool,
     pub accepts_losses: bool,
     pub agreed_master: Option<PeerName>,
+    pub held: BTreeSet<PeerName>,
     pub serves_fixed_address: bool,
 }
 

@@ -20,10 +20,12 @@ use crate::node::change::{is_rolling_back, restarts_server};
 pub fn sync_rules(running: Option<&Transaction>, is_informed: bool) -> SyncRules {
     let informed = running.filter(|_| is_informed);
     let repairs = running.and_then(RepairQueries::repairs);
+    let authority = informed.and_then(Transaction::authority);
     SyncRules {
         protected: informed.map(protected_replicas).unwrap_or_default(),
         withheld: repairs.map(|repairs| repairs.withheld.clone()).unwrap_or_default(),
         superseded: informed.map(superseded_replicas).unwrap_or_default(),
+        held: authority.iter().flat_map(|authority| authority.held.keys().cloned()).collect(),
     }
 }
 

@@ -2,10 +2,11 @@
 //!
 //! An upgrade moves data files and changes systemd units, so a server that starts at the wrong moment may come up as an empty
 //! master. An old master whose role couldn't be saved comes up as an outdated one. The replicas then hold the only copies of the data.
-//! Conversely, a master that restarts before its role is saved would sync from one of its own replicas.
+//! Conversely, a master that restarts before its role is saved would sync from one of its own replicas, or from the successor of
+//! a failed switchover.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     time::{Duration, Instant},
 };
 
@@ -35,6 +36,7 @@ pub(crate) struct UnfitMasters {
     empty: Mutex<HashMap<PeerName, Dataset>>,
     deposed: Mutex<Option<PeerName>>,
     agreed: Mutex<Option<PeerName>>,
+    held: Mutex<BTreeSet<PeerName>>,
     protected: Pairs,
     withheld: Pairs,
     superseded: Pairs,
@@ -61,6 +63,8 @@ pub struct SyncRules {
     pub withheld: BTreeMap<PeerName, PeerName>,
     /// These may sync whatever data they have, unless their master restarts from now on.
     pub superseded: BTreeMap<PeerName, PeerName>,
+    /// A switchover may have promoted these, but they have accepted no writes.
+    pub held: BTreeSet<PeerName>,
 }
 
 /// Replicas with their masters, and the time since which each pair has been listed.
@@ -100,6 +104,7 @@ pub fn set_rules(context: &RelayContext, rules: SyncRules) {
     context.unfit_masters.protected.set(rules.protected);
     context.unfit_masters.withheld.set(rules.withheld);
     context.unfit_masters.superseded.set(rules.superseded);
+    *context.unfit_masters.held.lock() = rules.held;
 }
 
 /// Returns each replica's latest refusal, if that still applies.
@@ -135,7 +140,8 @@ pub(crate) async fn refusal(context: &RelayContext, link: &Link) -> Option<(&'st
 
 async fn judge(context: &RelayContext, link: &Link) -> Option<(&'static str, String)> {
     let directory = &context.directory;
-    let UnfitMasters { empty, deposed, agreed, protected, withheld, superseded, .. } = &context.unfit_masters;
+    let UnfitMasters { empty, deposed, agreed, held, protected, withheld, superseded, .. } =
+        &context.unfit_masters;
     let peer = link.peer(directory.own_name());
     let Some(release) = context.sessions.translation.governing_pin(peer.as_ref()) else {
         empty.lock().clear();
@@ -160,8 +166,9 @@ async fn judge(context: &RelayContext, link: &Link) -> Option<(&'static str, Str
 
     // A replica at the end of a chain still has its link, so it would serve the sync.
     let is_agreed = agreed.lock().as_ref() == Some(&replica) && own.keys > 0;
+    let is_held = held.lock().contains(&master);
     if is_agreed
-        && !directory.is_master(&master).await
+        && (is_held || !directory.is_master(&master).await)
         && directory.origin(&replica).await.has_configured_role
     {
         let detail = format!(
