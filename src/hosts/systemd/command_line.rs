@@ -68,15 +68,28 @@ impl Unit {
 
     /// Has systemd print the words in a transient unit with the same variables.
     fn expand(&self, words: &[String]) -> Result<Vec<String>> {
-        let mut print = tool("systemd-run", &["--quiet", "--pipe", "--wait", "--collect"]);
-        for variable in self.bus_property::<Vec<String>>("Environment")? {
-            print.arg(format!("--setenv={variable}"));
+        // A pipe would need the system bus.
+        let output = tempfile::Builder::new().prefix("segue-words-").tempfile_in("/run")?;
+        let mut print = tool("systemd-run", &["--quiet", "--collect", "--service-type=oneshot"]);
+        print.arg(format!("--property=StandardOutput=file:{}", output.path().display()));
+        print.arg("--property=StandardError=journal").args(self.variable_options()?);
+        run(print.args(["--", "printf", r"%s\0"]).args(words))?;
+        Ok(fs::read_to_string(&output)?.split_terminator('\0').map(str::to_owned).collect())
+    }
+
+    /// Returns the options with which `systemd-run` sets the unit's variables.
+    fn variable_options(&self) -> Result<Vec<String>> {
+        let mut options = match self.bus_property::<Vec<String>>("Environment") {
+            Ok(variables) => variables.iter().map(|variable| format!("--setenv={variable}")).collect(),
+            // These are quoted for a shell, which systemd can parse unless a value has a dollar sign or a backtick.
+            Err(_) => vec![format!("--property=Environment={}", self.property("Environment")?)],
+        };
+        for line in self.property("EnvironmentFiles")?.lines() {
+            let (file, flags) = line.rsplit_once(" (").unwrap_or((line, ""));
+            let prefix = if flags.contains("ignore_errors=yes") { "-" } else { "" };
+            options.push(format!("--property=EnvironmentFile={prefix}{file}"));
         }
-        for (file, is_optional) in self.bus_property::<Vec<(String, bool)>>("EnvironmentFiles")? {
-            print.arg(format!("--property=EnvironmentFile={}{file}", if is_optional { "-" } else { "" }));
-        }
-        let printed = run(print.args(["--", "printf", r"%s\0"]).args(words))?;
-        Ok(printed.split_terminator('\0').map(str::to_owned).collect())
+        Ok(options)
     }
 
     fn bus_property<T: for<'a> Deserialize<'a>>(&self, name: &str) -> Result<T> {

@@ -305,6 +305,7 @@ fn a_units_command_line_does_not_undo_what_the_data_depends_on() -> Result<()> {
 
     assert_kept(START, "redis-8.0")?;
     assert_kept(ROLLBACK, OLD)?;
+    server.run("systemctl mask --now dbus.socket dbus.service")?;
     assert_kept(START, "redis-8.0")?;
     server.run("redis-cli save && systemctl stop redis-server")?;
     assert_kept(ROLLBACK, OLD)

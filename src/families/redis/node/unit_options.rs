@@ -23,7 +23,7 @@ impl UnitOptions {
         if !literal.is_incomplete || Account::own().uid != 0 {
             return Ok(literal);
         }
-        // A rollback has to go on without the system bus. The preflight reports what is incomplete.
+        // A rollback has to go on regardless. The preflight reports what is incomplete.
         Ok(unit.own_command_line().map_or(literal, |words| Self::parse(&words)))
     }
 
