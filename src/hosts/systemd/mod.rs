@@ -163,6 +163,13 @@ impl Unit {
         Ok(words_of(&self.property("ExecStart")?))
     }
 
+    /// Tells the operator where to edit the unit's command line.
+    #[must_use]
+    pub fn place_of_command_line(&self) -> String {
+        let copy = self.file(PERSISTENT, RELEASE);
+        if copy.exists() { format!("{} and its copy in {}", self.0, copy.display()) } else { self.0.clone() }
+    }
+
     /// Returns the account that the unit runs its process as.
     ///
     /// # Errors

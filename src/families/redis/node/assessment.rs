@@ -9,6 +9,7 @@ use anyhow::{Result, bail};
 use segue_api::assessment::{Answer, Finding, Reading};
 use segue_base::procfs::available_bytes;
 use segue_config::hook::Hook;
+use segue_hosts::systemd::Unit;
 use segue_redis::{SharedModules, releases};
 use segue_store::upkeep::{Activity, Work};
 
@@ -140,8 +141,10 @@ impl Node<'_> {
         } else {
             "run segue upgrade rollback --waive rollback-memory"
         };
+        let unit = server.service.unit.as_ref().filter(|_| given.has("maxmemory"));
+        let place = unit.map_or_else(|| "the server's config".to_owned(), Unit::place_of_command_line);
         let message = format!(
-            "{}; after raising maxmemory (to 0 if there is no estimate) in the server's config, and in its unit if that sets one, run segue upgrade resume; to accept the risk, {consent}; the server's data is intact",
+            "{}; after raising maxmemory (to 0 if there is no estimate) in {place}, run segue upgrade resume; to accept the risk, {consent}; the server's data is intact",
             concern.message()
         );
         if estimator.usage.evicts && estimator.usage.limit_bytes.is_some() {

@@ -245,10 +245,11 @@ impl Node<'_> {
     fn override_unit(&self, record: &Record) -> Result<Vec<String>> {
         let words = |(name, value): (String, Word)| [format!("--{name}"), value.escape_ascii().to_string()];
         let arguments: Vec<_> = self.unit_overrides(record)?.into_iter().flat_map(words).collect();
-        if !arguments.is_empty() {
+        if let Some(unit) = record.server()?.service.unit.as_ref().filter(|_| !arguments.is_empty()) {
             self.reporter.warn(format!(
-                "this start adds {} to the command line of the server's unit, to keep its data: put that into the unit too",
-                arguments.join(" ")
+                "this start adds {} to the server's command line, to keep its data: put that into {} too",
+                arguments.join(" "),
+                unit.place_of_command_line()
             ));
         }
         Ok(arguments)

@@ -3,6 +3,7 @@
 use std::{fs, os::unix::ffi::OsStrExt, path::Path};
 
 use anyhow::{Result, bail};
+use segue_hosts::systemd::Unit;
 use segue_store::{failure::MemoryLimit, upkeep::Settings};
 
 use super::{Node, record::Record, server::Running, unit_options::UnitOptions};
@@ -26,7 +27,7 @@ impl Node<'_> {
         let mut needed =
             self.unless_ignored(data.iter().flat_map(|data| for_files(&given, &server.dir, data)));
         if has_only_copy && !self.request.waives_proof {
-            check_plain(&needed)?;
+            check_plain(&needed, unit)?;
         }
         needed.extend(self.limit_overrides(&given));
         needed.retain(|_, value| is_plain(value));
@@ -35,10 +36,10 @@ impl Node<'_> {
 
     /// Fails if the unit would restart the only copy from other files, and [`Self::unit_overrides`] couldn't prevent that.
     pub(super) fn check_unit_overrides(&self, running: &Running) -> Result<()> {
-        if !self.upgrade.hooks.start.is_built_in() || self.request.waives_proof {
-            return Ok(());
-        }
-        check_plain(&self.unless_ignored(for_files(&running.given, &running.server.dir, &running.data())))
+        let is_due = self.upgrade.hooks.start.is_built_in() && !self.request.waives_proof;
+        let Some(unit) = running.server.service.unit.as_ref().filter(|_| is_due) else { return Ok(()) };
+        let needed = for_files(&running.given, &running.server.dir, &running.data());
+        check_plain(&self.unless_ignored(needed), unit)
     }
 
     /// Returns the part of [`Self::unit_overrides`] that sets the memory limit.
@@ -87,12 +88,13 @@ fn for_limit(given: &UnitOptions, last: &MemoryLimit) -> Settings {
     needed
 }
 
-fn check_plain(needed: &Settings) -> Result<()> {
+fn check_plain(needed: &Settings, unit: &Unit) -> Result<()> {
     let Some((name, value)) = needed.iter().find(|(_, value)| !is_plain(value)) else { return Ok(()) };
     bail!(
-        "the server's {name} is {:?}, but its unit has another --{name}, so a restart would load other files: correct the unit, \
-         and run systemctl daemon-reload",
-        String::from_utf8_lossy(value)
+        "the server's {name} is {:?}, but its unit has another --{name}, so a restart would load other files: correct that in \
+         {}, and run systemctl daemon-reload",
+        String::from_utf8_lossy(value),
+        unit.place_of_command_line()
     )
 }
 
@@ -149,7 +151,7 @@ mod tests {
         ] {
             let needed = for_files(&given(arguments), Path::new("/data/new"), &data("new.rdb"));
             assert_eq!(shown(&needed), expected, "{arguments}");
-            assert!(check_plain(&needed).is_ok(), "{arguments}");
+            assert!(needed.values().all(|value| is_plain(value)), "{arguments}");
         }
     }
 
@@ -166,7 +168,7 @@ mod tests {
     fn a_name_that_could_add_anything_else_to_the_unit_is_refused() {
         for name in ["a\nExecStartPre=+/bin/true", "a ; b", "a$HOME", "a%h", "a\\", "--port", ""] {
             let needed = for_files(&given("--dbfilename old.rdb"), Path::new("/"), &data(name));
-            let refusal = check_plain(&needed).unwrap_err().to_string();
+            let refusal = check_plain(&needed, &Unit("db.service".to_owned())).unwrap_err().to_string();
             assert!(refusal.contains("its unit has another --dbfilename"), "{name:?}: {refusal}");
         }
     }
