@@ -199,7 +199,7 @@ impl Request {
             waives_access: false,
             doubts_load: false,
             bars_promotion: false,
-            polled: PolledFiles { used_log: None, snapshot: None, at: None },
+            polled: PolledFiles { used_log: None, snapshot: None, dir: None, at: None },
             memory_limit: None,
         }
     }

@@ -97,6 +97,7 @@ pub struct PolledFiles {
     pub used_log: Option<bool>,
     /// The snapshot's file name.
     pub snapshot: Option<Vec<u8>>,
+    pub dir: Option<Vec<u8>>,
     pub at: Option<SystemTime>,
 }
 

@@ -37,9 +37,9 @@ impl Node {
 
     pub fn polled_files(&self) -> PolledFiles {
         let known = self.upkeep().and_then(|upkeep| upkeep.last_known()).unwrap_or_default();
-        let snapshot =
-            self.polled_settings.lock().as_ref().and_then(|polled| polled.get(SNAPSHOT_NAME).cloned());
-        PolledFiles { used_log: known.used_log(), snapshot, at: known.seen_at }
+        let setting = |name: &str| self.polled_settings.lock().as_ref()?.get(name).cloned();
+        let [snapshot, dir] = [SNAPSHOT_NAME, "dir"].map(setting);
+        PolledFiles { used_log: known.used_log(), snapshot, dir, at: known.seen_at }
     }
 
     pub fn host_request(&self, task: Task, generation: Generation, transaction: &Transaction) -> Request {

@@ -1,6 +1,6 @@
 //! Tests the rollback of crashed servers whose settings were changed during the upgrade.
 
-use std::{thread::sleep, time::Duration};
+use std::{path::PathBuf, thread::sleep, time::Duration};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -121,6 +121,59 @@ fn a_snapshot_with_an_unsaved_name_is_loaded() -> Result<()> {
     server.ask::<()>("CONFIG SET dbfilename new.rdb")?;
     sleep(SETTINGS_TIME);
     ["SET kept 1", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
+    server.crash()?;
+    site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+    assert_eq!(server.ask::<Option<u8>>("GET kept")?, Some(1));
+    Ok(())
+}
+
+/// Has the server save a key in another directory, and returns that.
+pub(super) fn save_elsewhere(server: &Node) -> Result<PathBuf> {
+    let dir = server.dir.join("elsewhere");
+    fs::create_dir(&dir)?;
+    ["SET kept old", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
+    server.ask::<()>(&format!("CONFIG SET dir {}", dir.display()))?;
+    sleep(SETTINGS_TIME);
+    ["SET kept new", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
+    Ok(dir)
+}
+
+#[test]
+fn a_changed_directory_is_followed_once_the_config_has_it() -> Result<()> {
+    for is_saved in [true, false] {
+        let mut site = single("save 900 1\nenable-protected-configs yes\n")?;
+        site.init(&[], "")?;
+        site.upgrade("start --to redis-8.0")?;
+        let line = format!("dir {}", save_elsewhere(&site.nodes[0])?.display());
+        if is_saved {
+            site.nodes[0].ask::<()>("CONFIG REWRITE")?;
+            crash_with_sidecar(&mut site)?;
+            site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+        } else {
+            site.nodes[0].crash()?;
+            assert_fails_with(
+                site.segue(0, "upgrade rollback --wait --timeout 3m"),
+                &[&format!("set {line}")],
+            )?;
+            site.nodes[0].configure(&format!("{line}\n"))?;
+            site.segue(0, "upgrade resume --wait --timeout 3m")?;
+        }
+        assert_all_run(&site, RELEASES[0])?;
+        assert_eq!(site.nodes[0].ask::<String>("GET kept")?, "new", "{is_saved}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_directory_that_the_server_has_yet_to_use_does_not_replace_its_own() -> Result<()> {
+    let mut site = single("appendonly yes\n")?;
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    let server = &site.nodes[0];
+    let planned = server.dir.join("planned");
+    fs::create_dir(&planned)?;
+    server.configure(&format!("dir {}\n", planned.display()))?;
+    server.ask::<()>("SET kept 1")?;
     server.crash()?;
     site.segue(0, "upgrade rollback --wait --timeout 3m")?;
     assert_eq!(server.ask::<Option<u8>>("GET kept")?, Some(1));

@@ -5,7 +5,7 @@ use std::thread::sleep;
 use segue_lab::child::write_script;
 
 use super::{
-    changed_settings::{POLLS_TIME, SETTINGS_TIME, crash_with_sidecar},
+    changed_settings::{POLLS_TIME, SETTINGS_TIME, crash_with_sidecar, save_elsewhere},
     *,
 };
 
@@ -295,6 +295,17 @@ fn a_snapshot_with_an_unsaved_name_is_converted_and_loaded() -> Result<()> {
         }
         site.segue(0, ROLLBACK)?;
         assert_eq!(server.ask::<String>("GET kept")?, "new", "{hooks:?}, {crashes}");
+    }
+    Ok(())
+}
+
+#[test]
+fn an_upgrade_keeps_an_unsaved_directory() -> Result<()> {
+    for hooks in [Hooks::SetAside, Hooks::All] {
+        let site = deploy("save 900 1\nenable-protected-configs yes\n", hooks)?;
+        save_elsewhere(&site.nodes[0])?;
+        site.upgrade("start --to redis-8.0")?;
+        assert_eq!(site.nodes[0].ask::<String>("GET kept")?, "new", "{hooks:?}");
     }
     Ok(())
 }

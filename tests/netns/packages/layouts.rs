@@ -308,7 +308,17 @@ fn a_units_command_line_does_not_undo_what_the_data_depends_on() -> Result<()> {
     server.run("systemctl mask --now dbus.socket dbus.service")?;
     assert_kept(START, "redis-8.0")?;
     server.run("redis-cli save && systemctl stop redis-server")?;
-    assert_kept(ROLLBACK, OLD)
+    assert_kept(ROLLBACK, OLD)?;
+
+    assert_kept(START, "redis-8.0")?;
+    server.run(
+        "install -d -o redis /var/lib/redis/last && sed -i 's|/var/lib/redis|&/last|' /etc/default/redis-options && \
+         redis-cli config set dir /var/lib/redis/last && redis-cli set later 1 && redis-cli save && systemctl stop redis-server",
+    )?;
+    site.expect(ROLLBACK, 0, &["data has moved to /var/lib/redis/last"])?;
+    server.assert_serves(STORE_PORT, OLD)?;
+    ensure!(server.run("redis-cli get later")? == "1\n");
+    Ok(())
 }
 
 #[test]

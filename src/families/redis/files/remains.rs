@@ -115,6 +115,12 @@ impl DataFiles {
         saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > self.appended_at(dir))
     }
 
+    /// Returns the time of the latest data that these files have in `dir`, if there is any.
+    pub(crate) fn written_at(&self, dir: &Path) -> Option<SystemTime> {
+        let has_log = self.appends && !self.log_parts(dir).is_empty();
+        saved_at(&dir.join(&self.snapshot)).ok().max(has_log.then(|| self.appended_at(dir)))
+    }
+
     /// Returns whether `name` is a snapshot that was begun after the recorded one.
     pub(crate) fn has_later_snapshot(&self, dir: &Path, name: &Path) -> bool {
         saved_at(&dir.join(name)).ok() > saved_at(&dir.join(&self.snapshot)).ok()
@@ -222,7 +228,7 @@ mod tests {
         let config = ConfigFiles::read("redis.conf".as_ref(), dir.path()).unwrap();
         let minute = Duration::from_mins(1);
         for (at, expected) in [(SystemTime::now() - minute, None), (SystemTime::now() + minute, Some(true))] {
-            let polled = &PolledFiles { used_log: Some(true), snapshot: None, at: Some(at) };
+            let polled = &PolledFiles { used_log: Some(true), at: Some(at), ..PolledFiles::default() };
             let evidence = FileEvidence { config: Some(&config), ..only(polled) };
             assert_eq!(evidence.of_log().polled, expected);
         }

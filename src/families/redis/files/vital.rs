@@ -2,7 +2,11 @@
 //!
 //! A sidecar restores other settings once the server answers. For these, that is too late.
 
-use std::{os::unix::ffi::OsStrExt, path::Path};
+use std::{
+    fs,
+    os::unix::ffi::OsStrExt,
+    path::{Path, PathBuf},
+};
 
 use anyhow::Result;
 use segue_store::{
@@ -10,7 +14,7 @@ use segue_store::{
     upkeep::Settings,
 };
 
-use super::{ConfigFiles, DataFiles, bytes_of};
+use super::{ConfigFiles, DataFiles, bytes_of, path_of};
 
 /// The policy under which a full server refuses writes instead. It is the default.
 const NO_EVICTION: &str = "noeviction";
@@ -41,6 +45,12 @@ impl Vitals<'_> {
         lacking.extend(appends.map(|value| ("appendonly".to_owned(), value.into())));
         if configured_files(config).has_later_snapshot(dir, &data.snapshot) {
             lacking.insert("dbfilename".to_owned(), data.snapshot.as_os_str().as_bytes().into());
+        }
+        // A directory without any data may be one that a hook has yet to fill.
+        let configured_at =
+            configured_dir(config).and_then(|other| configured_files(config).written_at(&other));
+        if configured_at.is_some() && configured_at < data.written_at(dir) {
+            lacking.extend(lacking_dir(config, dir));
         }
         if let Some(limit) = limit.filter(|limit| configured_limit(config).is_stricter_than(limit)) {
             lacking.extend(lacking_limit(config, limit));
@@ -76,6 +86,23 @@ pub fn configured_files(config: &ConfigFiles) -> DataFiles {
     let configured = |name: &str| Some((name.to_owned(), config.value(name)?));
     let names = ["dbfilename", "appendfilename", "appenddirname"].into_iter().filter_map(configured);
     DataFiles { appends: config.is_on("appendonly"), ..DataFiles::of(&names.collect()) }
+}
+
+/// Returns the data directory in the config, unless that depends on where the server is started.
+pub fn configured_dir(config: &ConfigFiles) -> Option<PathBuf> {
+    config.value("dir").map(|dir| path_of(&dir).to_owned()).filter(|dir| dir.is_absolute())
+}
+
+/// Returns the setting that leads `config` to `dir`, if it has another directory.
+pub fn lacking_dir(config: &ConfigFiles, dir: &Path) -> Option<(String, Vec<u8>)> {
+    configured_dir(config).filter(|configured| is_elsewhere(configured, dir))?;
+    Some(("dir".to_owned(), dir.as_os_str().as_bytes().into()))
+}
+
+/// Returns whether `path` is another directory than `dir`. A relative one can't be compared.
+pub fn is_elsewhere(path: &Path, dir: &Path) -> bool {
+    let resolved = |path: &Path| fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    path.is_absolute() && resolved(path) != resolved(dir)
 }
 
 pub fn configured_limit(config: &ConfigFiles) -> MemoryLimit {
@@ -125,7 +152,7 @@ pub const fn has_room(configured_bytes: Option<u64>, last_bytes: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use std::{
-        fs,
+        os::unix::fs::symlink,
         time::{Duration, SystemTime},
     };
 
@@ -165,6 +192,34 @@ mod tests {
             let alignment = aligned(&vitals, text, |_| Ok(()));
             assert_eq!(alignment.lines, lines, "{text} with {last:?}");
             assert!(!alignment.limit.is_stricter_than(&last), "{text} with {last:?}");
+        }
+    }
+
+    #[test]
+    fn a_link_to_the_data_directory_is_the_same_directory() -> Result<()> {
+        let dir = tempfile::tempdir()?;
+        let link = dir.path().join("link");
+        symlink(dir.path(), &link)?;
+        assert!(!is_elsewhere(&link, &fs::canonicalize(&dir)?));
+        Ok(())
+    }
+
+    #[test]
+    fn the_directory_is_written_only_if_the_configured_one_has_older_data() {
+        for (configured_s, is_written) in [(Some(1), true), (Some(2), false), (None, false)] {
+            let [dir, configured] = [Some(2), configured_s].map(|saved_s| {
+                let dir = tempfile::tempdir().unwrap();
+                if let Some(saved_s) = saved_s {
+                    let file = fs::File::create(dir.path().join("dump.rdb")).unwrap();
+                    file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(saved_s)).unwrap();
+                }
+                dir
+            });
+            let (dir, data) = (dir.path(), &DataFiles::of(&Settings::new()));
+            let vitals = Vitals { dir, data, newest: None, limit: None };
+            let text = format!("dir {}\n", configured.path().display());
+            let expected = Vec::from_iter(is_written.then(|| format!("dir {}", dir.display())));
+            assert_eq!(aligned(&vitals, &text, |_| Ok(())).lines, expected, "{configured_s:?}");
         }
     }
 

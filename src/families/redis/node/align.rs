@@ -14,8 +14,10 @@ impl Node<'_> {
                 (running.server.clone(), running.data(), None)
             }
             AlignMode::Edit { newest } => {
-                let record = self.record().await?;
-                (record.server()?.clone(), self.newest_files(&record)?, newest)
+                let mut record = self.record().await?;
+                self.follow_directory(&mut record)?;
+                let server = record.server()?;
+                (server.clone(), self.newest_files(&record, &server.dir)?, newest)
             }
         };
         let ServerFiles { config, acl } = server.read()?;

@@ -9,9 +9,8 @@ use crate::upkeep::health;
 impl Node<'_> {
     pub(super) async fn examine_files(&self) -> Result<()> {
         let record = self.record().await?;
-        let Server { dir, service, .. } = record.server()?;
-        let data = self.newest_files(&record)?;
-        self.reporter.stored_data(service.account.run(|| data.examine(dir))?);
+        let (dir, data) = self.locate_data(&record)?;
+        self.reporter.stored_data(record.server()?.service.account.run(|| data.examine(&dir))?);
         Ok(())
     }
 
@@ -24,12 +23,12 @@ impl Node<'_> {
     }
 
     pub(super) async fn keep_newer_files(&self) -> Result<()> {
-        let (Server { dir, service, .. }, data) = match self.stored_record()? {
-            Some(record) => (record.server()?.clone(), self.newest_files(&record)?),
+        let (Server { service, .. }, (dir, data)) = match self.stored_record()? {
+            Some(record) => (record.server()?.clone(), self.locate_data(&record)?),
             // An election may follow the upgrade's end, after which nothing would remove a new record.
             None => {
                 let running = self.observe().await?;
-                (running.server.clone(), running.data())
+                (running.server.clone(), (running.server.dir.clone(), running.data()))
             }
         };
         if let Some(kept) = service.account.run(|| data.keep(&dir))? {

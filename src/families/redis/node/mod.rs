@@ -11,7 +11,7 @@
 //! | `room` | checks the disk space and memory that saving needs |
 //! | `stop`, `restart` | stop the server; snapshot and start it |
 //! | `failed` | examines, kills and deposes a server that has failed |
-//! | `unexamined` | catches up with the changes to such a server since its record |
+//! | `unexamined`, `moved_data` | catch up with the changes to such a server since its record |
 //! | `align` | edits the settings on which the only copy depends, if `set_aside` is a hook |
 //! | `unit_options`, `unit_overrides` | read a unit's command line, and override it where the data depends on that |
 //! | `loading` | keeps the only copy's files until they are loaded |
@@ -34,6 +34,7 @@ mod left_files;
 mod left_log;
 mod loading;
 pub mod migrate;
+mod moved_data;
 mod neighbours;
 mod placement;
 mod record;
@@ -517,8 +518,12 @@ impl Node<'_> {
         self.check_down()?;
         let mut record = self.record().await?;
         self.installer().complete_move(&mut record)?;
+        let is_unexamined = self.request.is_rollback && !record.is_prepared;
+        if is_unexamined {
+            self.follow_directory(&mut record)?;
+        }
         self.keep_files(&mut record)?;
-        if self.request.is_rollback && !record.is_prepared {
+        if is_unexamined {
             self.catch_up_with_changes(&mut record)?;
         }
         // The data come first, because a refusal has to leave everything as it is.

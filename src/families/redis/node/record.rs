@@ -1,7 +1,10 @@
 //! The state that an upgrade's tasks persist about the node. It records file locations and what a rollback needs, but not which
 //! build is currently running.
 
-use std::{path::Path, time::SystemTime};
+use std::{
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
 
 use anyhow::{Context, Result};
 use segue_base::atomic_file;
@@ -101,11 +104,16 @@ pub struct Examined {
     pub at: SystemTime,
     /// The value in the config files at that time. The command line may override it.
     pub dbfilename: Option<Word>,
+    /// See [`UnitOptions::data_dir`](super::unit_options::UnitOptions::data_dir).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dir: Option<PathBuf>,
 }
 
 impl Examined {
     pub fn of(running: &Running) -> Self {
-        Self { at: SystemTime::now(), dbfilename: running.files.config.value("dbfilename") }
+        let config = &running.files.config;
+        let dir = running.given.data_dir(config);
+        Self { at: SystemTime::now(), dbfilename: config.value("dbfilename"), dir }
     }
 }
 

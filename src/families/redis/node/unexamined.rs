@@ -2,7 +2,7 @@
 //!
 //! Its record is from before its upgrade. What is newer comes from its files, and from the sidecar's last poll.
 
-use std::os::unix::ffi::OsStrExt;
+use std::{os::unix::ffi::OsStrExt, path::Path};
 
 use anyhow::Result;
 use segue_store::{failure::MemoryLimit, upkeep::Settings};
@@ -13,13 +13,16 @@ use super::{
     server::{Server, ServerFiles},
 };
 use crate::{
-    files::{DataFiles, FileEvidence, path_of, vital::lacking_limit},
+    files::{
+        DataFiles, FileEvidence, path_of,
+        vital::{lacking_dir, lacking_limit},
+    },
     upkeep::health,
 };
 
 impl Node<'_> {
-    /// Returns the files with the newest data. `appends` is set if those are the append-only files.
-    pub(super) fn newest_files(&self, record: &Record) -> Result<DataFiles> {
+    /// Returns the files in `dir` with the newest data. `appends` is set if those are the append-only files.
+    pub(super) fn newest_files(&self, record: &Record, dir: &Path) -> Result<DataFiles> {
         let server = record.server()?;
         let config = server.read().ok().map(|files| files.config);
         let examined = record.examined.as_ref();
@@ -36,7 +39,7 @@ impl Node<'_> {
             polled: &self.request.polled,
             has_exited_without_log: logged.is_some_and(|lines| health::ends_without_aof(&lines)),
         };
-        server.service.account.run(|| Ok(record.data.newest(&server.dir, &evidence)))
+        server.service.account.run(|| Ok(record.data.newest(dir, &evidence)))
     }
 
     /// Has the next start load the newest files, with the last memory limit. That goes for the new release too, which is started
@@ -49,13 +52,18 @@ impl Node<'_> {
         let mut rolled_back = present.clone();
         record.old.changes.apply(&mut rolled_back, record.old.build.level()?, &record.edits);
 
-        let newest = self.newest_files(record)?;
+        let newest = self.newest_files(record, &server.dir)?;
         let limit = self.request.memory_limit.as_ref();
-        for (name, value) in lacking_settings(&present, &record.data, &newest, limit) {
+        let lacking_in = |files: &ServerFiles| {
+            let mut lacking = lacking_settings(files, &record.data, &newest, limit);
+            lacking.extend(lacking_dir(&files.config, &server.dir));
+            lacking
+        };
+        for (name, value) in lacking_in(&present) {
             present.config.set_value(&name, &value);
         }
         server.write(&present)?;
-        let lacking = lacking_settings(&rolled_back, &record.data, &newest, limit);
+        let lacking = lacking_in(&rolled_back);
         record.old.changes.add(lacking, &present, &record.edits);
 
         let is_configured = [&present, &rolled_back].iter().any(|files| files.config.is_on("appendonly"));

@@ -1,10 +1,12 @@
 //! The options on the command line of a server's unit, which take precedence over its config.
 
+use std::{fs, path::PathBuf};
+
 use anyhow::Result;
 use segue_hosts::{account::Account, systemd::Unit};
 use segue_redis::releases::settings::portable_name;
 
-use crate::files::Word;
+use crate::files::{ConfigFiles, Word, path_of, vital};
 
 #[derive(Clone, Default)]
 pub struct UnitOptions {
@@ -62,6 +64,13 @@ impl UnitOptions {
     pub fn value(&self, name: &str) -> Option<Word> {
         let (_, arguments) = self.options.iter().rfind(|(given, _)| given == name)?;
         Some(arguments.join(&b' '))
+    }
+
+    /// Returns the directory that these options or else the `config` would give the next start, if that is known and exists.
+    pub fn data_dir(&self, config: &ConfigFiles) -> Option<PathBuf> {
+        let given = self.value("dir").map(|dir| path_of(&dir).to_owned());
+        let dir = given.or_else(|| vital::configured_dir(config)).filter(|dir| dir.is_absolute())?;
+        fs::canonicalize(dir).ok()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Keeps the command line of a server's unit from undoing a change that its data depends on. No edit of the config could do that.
 
-use std::{fs, os::unix::ffi::OsStrExt, path::Path};
+use std::{os::unix::ffi::OsStrExt, path::Path};
 
 use anyhow::{Result, bail};
 use segue_hosts::systemd::Unit;
@@ -22,7 +22,7 @@ impl Node<'_> {
         let data = if self.upgrade.hooks.set_aside.is_built_in() {
             Some(record.data.clone())
         } else {
-            has_only_copy.then(|| self.newest_files(record)).transpose()?
+            has_only_copy.then(|| self.newest_files(record, &server.dir)).transpose()?
         };
         let mut needed =
             self.unless_ignored(data.iter().flat_map(|data| for_files(&given, &server.dir, data)));
@@ -62,15 +62,10 @@ fn for_files(given: &UnitOptions, dir: &Path, data: &DataFiles) -> Settings {
     if given.value("dbfilename").is_some_and(|value| path_of(&value) != data.snapshot) {
         needed.insert("dbfilename".to_owned(), data.snapshot.as_os_str().as_bytes().into());
     }
-    if given.value("dir").is_some_and(|value| is_elsewhere(path_of(&value), dir)) {
+    if given.value("dir").is_some_and(|value| vital::is_elsewhere(path_of(&value), dir)) {
         needed.insert("dir".to_owned(), dir.as_os_str().as_bytes().into());
     }
     needed
-}
-
-/// A relative path depends on where the server was started, so it can't be compared.
-fn is_elsewhere(given: &Path, dir: &Path) -> bool {
-    given.is_absolute() && given != dir && !fs::canonicalize(given).is_ok_and(|resolved| resolved == dir)
 }
 
 /// Returns those of the `given` options that need another value, so that the server has at least its `last` limit.
@@ -106,8 +101,6 @@ fn is_plain(value: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::symlink;
-
     use super::*;
 
     fn given(arguments: &str) -> UnitOptions {
@@ -153,15 +146,6 @@ mod tests {
             assert_eq!(shown(&needed), expected, "{arguments}");
             assert!(needed.values().all(|value| is_plain(value)), "{arguments}");
         }
-    }
-
-    #[test]
-    fn a_link_to_the_data_directory_is_the_same_directory() -> Result<()> {
-        let dir = tempfile::tempdir()?;
-        let link = dir.path().join("link");
-        symlink(dir.path(), &link)?;
-        assert!(!is_elsewhere(&link, &fs::canonicalize(&dir)?));
-        Ok(())
     }
 
     #[test]

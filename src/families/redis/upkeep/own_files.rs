@@ -25,18 +25,19 @@ impl OwnFiles {
         let main = config_file.as_deref().context("the sidecar finds no config file of the server");
         let config = main.and_then(|main| role_file::read_from(main, settings));
         let mut data = DataFiles::of(settings);
-        let dir = match (settings.get("dir"), &config) {
+        let mut dir = match (settings.get("dir"), &config) {
             (Some(dir), _) => Some(path_of(dir).to_owned()),
             // Without `CONFIG`, only the file has the directory and the names. If nothing is there, the command line overrides them.
             (None, Ok(config))
-                if has_absolute_dir(config) && vital::configured_files(config).exist(&config.dir) =>
+                if vital::configured_dir(config).is_some()
+                    && vital::configured_files(config).exist(&config.dir) =>
             {
                 data = DataFiles { appends: data.appends, ..vital::configured_files(config) };
                 Some(config.dir.clone())
             }
             (None, _) => None,
         };
-        if let Some(dir) = &dir {
+        if let Some(dir) = &mut dir {
             let evidence = FileEvidence {
                 config: config.as_ref().ok(),
                 configured_name: None,
@@ -45,14 +46,17 @@ impl OwnFiles {
                 has_exited_without_log: health::read_log(settings)
                     .is_some_and(|log| health::ends_without_aof(&log)),
             };
+            let written_at = |dir: &Path| data.newest(dir, &evidence).written_at(dir);
+            if let Some(polled) = polled.dir.as_deref().map(path_of)
+                && polled != dir
+                && written_at(polled) > written_at(dir)
+            {
+                *dir = polled.to_owned();
+            }
             data = data.newest(dir, &evidence);
         }
         Self { config, dir, data }
     }
-}
-
-fn has_absolute_dir(config: &ConfigFiles) -> bool {
-    config.value("dir").is_some_and(|dir| path_of(&dir).is_absolute())
 }
 
 /// See [`FailureControl::align_config`](segue_store::failure::FailureControl::align_config).

@@ -1,0 +1,78 @@
+//! Finds the data of a failed server whose directory has changed since its record.
+
+use std::{
+    path::{Path, PathBuf},
+    time::SystemTime,
+};
+
+use anyhow::{Result, bail};
+
+use super::{Node, record::Record, unit_options::UnitOptions};
+use crate::files::{DataFiles, path_of};
+
+impl Node<'_> {
+    /// Returns the directory and the files with the newest data, even if [`Self::follow_directory`] would refuse them.
+    pub(super) fn locate_data(&self, record: &Record) -> Result<(PathBuf, DataFiles)> {
+        let saved = self.saved_directory(record)?;
+        let dir = self.unsaved_directory(record, &saved)?.map_or(saved, Path::to_owned);
+        let data = self.newest_files(record, &dir)?;
+        Ok((dir, data))
+    }
+
+    /// Records the directory with the newest data, so that the next steps work on that.
+    pub(super) fn follow_directory(&self, record: &mut Record) -> Result<()> {
+        let dir = self.saved_directory(record)?;
+        // Only the sidecar's request has that path, and it must not make the helper hand other data to the server.
+        if self.has_only_copy(record)
+            && !self.request.waives_proof
+            && let Some(unsaved) = self.unsaved_directory(record, &dir)?
+        {
+            bail!(
+                "the server's newest data is in {0}, but it would start from {1}: set dir {0} in {2}, and in its unit if that has \
+                 --dir, and run segue upgrade resume; or accept the loss with segue upgrade waive only-copy",
+                unsaved.display(),
+                dir.display(),
+                record.server()?.config.display()
+            );
+        }
+        if dir == record.server()?.dir {
+            return Ok(());
+        }
+        self.reporter.note(format!("the server's data has moved to {}", dir.display()));
+        record.servers[0].dir = dir;
+        self.save(record)
+    }
+
+    /// Returns the directory that the unit or the config has got since the record, unless the recorded one has later data.
+    fn saved_directory(&self, record: &Record) -> Result<PathBuf> {
+        let server = record.server()?;
+        let given = UnitOptions::of(server.service.unit.as_ref())?;
+        let configured = server.read().ok().and_then(|files| given.data_dir(&files.config));
+        // One that the server wasn't using when it was examined may be another server's.
+        let is_new = |dir: &Path| {
+            let is_edited = record.examined.as_ref().is_some_and(|then| then.dir.as_deref() != Some(dir));
+            is_edited || self.polled_directory() == Some(dir)
+        };
+        let Some(dir) = configured.filter(|dir| *dir != server.dir && is_new(dir)) else {
+            return Ok(server.dir.clone());
+        };
+        let written_at = self.written_at(record, &dir)?;
+        let has_data = written_at.is_some() && written_at >= self.written_at(record, &server.dir)?;
+        Ok(if has_data { dir } else { server.dir.clone() })
+    }
+
+    /// Returns the directory in which the sidecar last saw the server, if that has later data than the `saved` one.
+    fn unsaved_directory(&self, record: &Record, saved: &Path) -> Result<Option<&Path>> {
+        let Some(polled) = self.polled_directory().filter(|polled| *polled != saved) else { return Ok(None) };
+        Ok((self.written_at(record, polled)? > self.written_at(record, saved)?).then_some(polled))
+    }
+
+    fn polled_directory(&self) -> Option<&Path> {
+        self.request.polled.dir.as_deref().map(path_of)
+    }
+
+    fn written_at(&self, record: &Record, dir: &Path) -> Result<Option<SystemTime>> {
+        let data = self.newest_files(record, dir)?;
+        record.server()?.service.account.run(|| Ok(data.written_at(dir)))
+    }
+}
