@@ -323,6 +323,40 @@ fn a_units_command_line_does_not_undo_what_the_data_depends_on() -> Result<()> {
 
 #[test]
 #[ignore = "too long for every change: boots four Debian hosts"]
+fn a_server_with_options_in_a_variable_runs_valkey_under_its_own_unit() -> Result<()> {
+    let site = Site::without_servers()?;
+    let server = &site.machines[0];
+    server.start_store("apt", &server.host)?;
+    // The server doesn't start if a user is declared twice.
+    server.run(
+        "systemctl disable --now redis-sentinel && mkdir -p /etc/systemd/system/redis-server.service.d && \
+         echo 'OPTIONS=--dir /var/lib/redis --user reader on nopass +get' >/etc/default/redis-options && \
+         { printf '[Service]\\nEnvironmentFile=/etc/default/redis-options\\nExecStart=\\n' && \
+           sed -n '/^ExecStart=/s/$/ $OPTIONS/p' /lib/systemd/system/redis-server.service; \
+         } >/etc/systemd/system/redis-server.service.d/options.conf && \
+         systemctl daemon-reload && systemctl restart redis-server && redis-cli set kept 1",
+    )?;
+    site.expect(DEPLOY, 0, &["ready:"])?;
+    for (command, said, release) in [
+        ("start --to valkey-8.1", "redis-server.service keeps its name", "valkey-8.1"),
+        ("rollback", "Nothing was lost", OLD),
+    ] {
+        site.expect(&format!("segue upgrade {command} --wait"), 0, &[said])?;
+        server.assert_serves(STORE_PORT, release)?;
+        assert_eq!(
+            server.run("redis-cli get kept && redis-cli acl users")?,
+            "1\napp\ndefault\nreader\n",
+            "{command}"
+        );
+    }
+    server.run(
+        "! grep '^user reader' /etc/redis/redis.conf && test ! -e /etc/dpkg/dpkg.cfg.d/keep-redis-data",
+    )?;
+    Ok(())
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
 fn a_single_server_returns_from_valkeys_paths_without_a_doubt_about_its_data() -> Result<()> {
     let site = Site::without_servers()?;
     let server = &site.machines[0];

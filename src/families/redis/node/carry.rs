@@ -18,9 +18,8 @@ use tokio::time::timeout;
 use super::{
     Node,
     builds::Build,
-    migrate, save_points,
+    save_points,
     server::{Running, ServerFiles},
-    unit_options::UnitOptions,
 };
 use crate::{
     files::{LineEdit, Word, path_of},
@@ -132,8 +131,7 @@ impl Node<'_> {
         let account = &server.service.account;
         let ignored = &self.upgrade.ignore_settings;
         let level = target.level()?;
-        let options = lasting_options(running, target)?;
-        let given = command_line(running, &options, target)?;
+        let given = command_line(running, target)?;
         let setup = TrialSetup { build: target, given: &given, account, reporter: self.reporter };
         let edits = earlier.map(|(_, edits)| edits);
         let saved = self.read_saved(running, current, &setup, edits).await?;
@@ -151,7 +149,7 @@ impl Node<'_> {
             changes.carry_over(&mut carried, level, edits.unwrap_or_default());
             let SettledConfig { files: edited, verdict, effective: got } =
                 fit::settle(&setup, &carried, &mut rejected).await?;
-            let places = misplaced(running, &options, &edited, level);
+            let places = misplaced(running, &edited, level);
             let lost: Settings =
                 differences(&wanted, &got.settings, ignored).into_iter().chain(places).collect();
             if lost.keys().any(|name| !changes.settings.contains_key(name)) {
@@ -308,18 +306,10 @@ fn loaded_modules(files: &ServerFiles, given: &[Vec<Word>]) -> Vec<Vec<Word>> {
     lines.filter_map(module).collect()
 }
 
-/// Returns the options that `target` gets on its command line too. Another product's unit may read other variables.
-fn lasting_options(running: &Running, target: &Build) -> Result<UnitOptions> {
-    let Running { server, given, .. } = running;
-    let unit_to_leave =
-        server.service.unit.as_ref().filter(|_| migrate::destination(server, target).is_some());
-    unit_to_leave.map_or_else(|| Ok(given.clone()), UnitOptions::literal)
-}
-
-/// Returns the `given` options as config lines.
-fn command_line(running: &Running, given: &UnitOptions, target: &Build) -> Result<Vec<Vec<Word>>> {
+/// Returns the options on the systemd unit's command line, as config lines.
+fn command_line(running: &Running, target: &Build) -> Result<Vec<Vec<Word>>> {
     let mut lines = Vec::new();
-    for (name, arguments) in given.iter() {
+    for (name, arguments) in running.given.iter() {
         ensure!(
             !lacks_option(target.level()?, name),
             "{} doesn't know --{name}: remove it from the server's unit",
@@ -367,8 +357,8 @@ fn unsaved(running: &Running, saved: &Effective, ignored: &[String]) -> Result<C
 }
 
 /// Returns the running server's port and path settings that differ from its config `files`, and so would change on restart.
-fn misplaced(running: &Running, given: &UnitOptions, files: &ServerFiles, level: StoreVersion) -> Settings {
-    let Running { effective, server, .. } = running;
+fn misplaced(running: &Running, files: &ServerFiles, level: StoreVersion) -> Settings {
+    let Running { effective, given, server, .. } = running;
     let default = |name: &str| {
         PLACES
             .iter()

@@ -11,7 +11,7 @@ use super::{
     Node,
     record::{Record, Side},
     server::Server,
-    unit_options::UnitOptions,
+    unit_options::{UnitOptions, Variables},
 };
 use crate::{
     only_copy::kept,
@@ -79,7 +79,7 @@ impl Node<'_> {
             let Some(record) = self.stored_record()? else { return Ok(None) };
             let server = record.server()?;
             let given = UnitOptions::of(server.service.unit.as_ref())?;
-            if given.is_incomplete || given.has("user") || given.has("aclfile") {
+            if given.variables == Variables::Unknown || given.has("user") || given.has("aclfile") {
                 return Ok(None);
             }
             let mut files = server.read()?;

@@ -21,7 +21,9 @@ use segue_hosts::{
 use super::{
     builds::{Build, PRODUCTS, renamed},
     left_files::LeftFiles,
-    server::Server,
+    record::Record,
+    server::{Running, Server},
+    unit_options::Variables,
 };
 use crate::files::{ConfigFiles, DataFiles, Edit, Word, path_of};
 
@@ -57,12 +59,17 @@ pub fn moved(path: &Path, from: &str, to: &str) -> PathBuf {
 }
 
 /// Reports how migrating to `build` will affect the server's unit, user and paths, so that the operator can adapt.
-pub(super) fn announce(server: &Server, build: &Build, reporter: &Reporter) {
+pub(super) fn announce(Running { server, given, .. }: &Running, build: &Build, reporter: &Reporter) {
     let from = &server.product;
     let to = &build.product;
     if let Some(Unit(unit)) = server.service.unit.as_ref().filter(|_| server.keeps_place && from != to) {
+        let reason = if given.variables == Variables::Values {
+            "the host has other servers"
+        } else {
+            "variables may give the server options or paths that wouldn't move with it"
+        };
         reporter.note(format!(
-            "the host has other servers, so {unit} keeps its name, user and paths, and starts the binary of {to}; keep the \
+            "{reason}, so {unit} keeps its name, user and paths, and starts the binary of {to}; keep the \
              packages of {from} for that unit"
         ));
     }
@@ -260,8 +267,9 @@ pub(super) fn take_over(left: &Server, server: &Server, data: Option<&DataFiles>
 
 /// Keeps other products' packages away from the data of a server that runs `build`, if that has stayed in their directory. The
 /// product's own packages get their directory back.
-pub(super) fn guard_data(server: &Server, build: &Build, reporter: &Reporter) -> Result<()> {
+pub(super) fn guard_data(record: &Record, build: &Build, reporter: &Reporter) -> Result<()> {
     let Some(packages) = &build.packages else { return Ok(()) };
+    let server = record.server()?;
     for product in PRODUCTS {
         let directory = packages.data_directory(product);
         if !directory.contains(&server.dir) {
@@ -274,7 +282,7 @@ pub(super) fn guard_data(server: &Server, build: &Build, reporter: &Reporter) ->
                 directory.path.display(),
                 directory.guard_file().display()
             ));
-        } else if !server.keeps_place {
+        } else if record.neighbours.is_empty() {
             // Otherwise, another server of the host may still need the guard.
             directory.release()?;
         }

@@ -88,6 +88,7 @@ pub(crate) use sentinels::watched;
 pub(crate) use server::is_sentinel;
 use server::{Running, Server};
 pub use server::{ServerFiles, end_of_log, last_log_lines, log_tail};
+use unit_options::Variables;
 
 pub use crate::server::effective::Effective;
 
@@ -267,7 +268,7 @@ impl Node<'_> {
 
     async fn new_record(&self, sides: [Side; 2], running: &mut Running) -> Result<Record> {
         let neighbours = neighbours::find(Some(&running.server), &[])?;
-        running.server.keeps_place = !neighbours.is_empty();
+        running.server.keeps_place = !neighbours.is_empty() || running.given.variables != Variables::Values;
         let [old, _] = &sides;
         let account = &running.server.service.account;
         let is_build_shared = neighbours.iter().any(|other| old.build.is_at(&other.program, account));
@@ -323,7 +324,7 @@ impl Node<'_> {
         let new = Side { changes: self.carry(&running, &old.build, &new, None).await?, build: new };
         new.changes.report(self.reporter);
         let record = self.new_record([old, new], &mut running).await?;
-        migrate::announce(&running.server, &record.new.build, self.reporter);
+        migrate::announce(&running, &record.new.build, self.reporter);
         if self.request.transaction == 0 { Ok(()) } else { self.save(&record) }
     }
 
@@ -351,8 +352,8 @@ impl Node<'_> {
     }
 
     fn note_unknown_options(&self, running: &Running) {
-        if let Some(Unit(unit)) = running.server.service.unit.as_ref().filter(|_| running.given.is_incomplete)
-        {
+        let is_unknown = running.given.variables == Variables::Unknown;
+        if let Some(Unit(unit)) = running.server.service.unit.as_ref().filter(|_| is_unknown) {
             self.reporter.warn(format!(
                 "systemd-run can't expand the variables in the ExecStart of {unit}; if they set maxmemory or the data files, a \
                  restart undoes later changes of those, and can lose keys: move such options to {}",
@@ -646,7 +647,7 @@ impl Node<'_> {
         installer.complete_move(&mut record)?;
         installer.settle(&mut record, 0)?;
         let build = record.target(self.request).build.clone();
-        migrate::guard_data(record.server()?, &build, self.reporter)?;
+        migrate::guard_data(&record, &build, self.reporter)?;
         self.remove_stray_snapshot(&mut record).await?;
         self.release_files(&mut record)?;
         if !record.awaits_sentinels {

@@ -71,7 +71,8 @@ pub struct Server {
     pub starts_at_boot: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub socket: Option<Socket>,
-    /// Whether the server keeps its unit, user and paths when switching products, because it may share them with other servers.
+    /// Whether the server keeps its unit, user and paths when switching products, because it may share them with other servers,
+    /// or depends on variables that wouldn't move with it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_place: bool,
     /// Whether the config file's path comes from the server's systemd unit, which makes it safe for root to write that file on

@@ -8,33 +8,48 @@ use segue_redis::releases::settings::portable_name;
 
 use crate::files::{ConfigFiles, Word, path_of, vital};
 
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub struct UnitOptions {
     /// Each option's portable name, with its arguments.
     options: Vec<(String, Vec<Word>)>,
-    /// Whether the command line has variables that couldn't be expanded, and that may add further options.
-    pub is_incomplete: bool,
+    pub variables: Variables,
+}
+
+/// What the variables on a command line add to it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Variables {
+    /// At most plain values for options that are spelled out.
+    #[default]
+    Values,
+    OptionsOrPaths,
+    /// They couldn't be expanded, so options and arguments may be missing.
+    Unknown,
+}
+
+impl Variables {
+    fn between(literal: &[String], expanded: &[String]) -> Self {
+        let is_option_or_path = |word: &&String| word.starts_with("--") || word.starts_with('/');
+        let count = |words: &[String]| words.iter().filter(is_option_or_path).count();
+        if count(expanded) > count(literal) { Self::OptionsOrPaths } else { Self::Values }
+    }
 }
 
 impl UnitOptions {
     /// Reads the options of a server's unit, if it has one, including those from variables.
     pub fn of(unit: Option<&Unit>) -> Result<Self> {
         let Some(unit) = unit else { return Ok(Self::default()) };
-        let literal = Self::literal(unit)?;
-        // Only root can have systemd expand them.
-        if !literal.is_incomplete || Account::own().uid != 0 {
-            return Ok(literal);
-        }
-        // A rollback has to go on regardless. The preflight reports what is incomplete.
-        Ok(unit.own_command_line().map_or(literal, |words| Self::parse(&words)))
-    }
-
-    /// Reads the options that are spelled out in the unit. Arguments from variables are omitted.
-    pub fn literal(unit: &Unit) -> Result<Self> {
         let mut words = unit.own_words()?;
-        let is_incomplete = words.iter().any(|word| word.contains('$'));
+        if words.iter().all(|word| !word.contains('$')) {
+            return Ok(Self::parse(&words));
+        }
+        // Only root can have systemd expand them. A rollback has to go on if that fails, which the preflight reports.
+        if Account::own().uid == 0
+            && let Ok(expanded) = unit.own_command_line()
+        {
+            return Ok(Self { variables: Variables::between(&words, &expanded), ..Self::parse(&expanded) });
+        }
         words.retain(|word| !word.starts_with('$'));
-        Ok(Self { is_incomplete, ..Self::parse(&words) })
+        Ok(Self { variables: Variables::Unknown, ..Self::parse(&words) })
     }
 
     pub fn parse(words: &[impl AsRef<str>]) -> Self {
@@ -49,7 +64,7 @@ impl UnitOptions {
                 arguments.push(word.into());
             }
         }
-        Self { options, is_incomplete: false }
+        Self { options, ..Self::default() }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &(String, Vec<Word>)> {
@@ -89,6 +104,22 @@ mod tests {
         assert_eq!(options.value("replicaof"), Some("a 1".into()));
         assert_eq!(options.value("save"), Some(Word::new()));
         assert!(!options.has("db.conf"));
+    }
+
+    #[test]
+    fn variables_that_add_an_option_or_a_path_are_told_from_those_with_values() {
+        for (literal, expanded, expected) in [
+            (
+                "/bin/db /db.conf --maxmemory ${LIMIT} $EMPTY",
+                "/bin/db /db.conf --maxmemory 1gb",
+                Variables::Values,
+            ),
+            ("/bin/db /db.conf $OPTIONS", "/bin/db /db.conf --port 1", Variables::OptionsOrPaths),
+            ("/bin/db /db.conf --dir ${DATA}/a", "/bin/db /db.conf --dir /data/a", Variables::OptionsOrPaths),
+        ] {
+            let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+            assert_eq!(Variables::between(&words(literal), &words(expanded)), expected, "{expanded}");
+        }
     }
 
     proptest! {
