@@ -111,17 +111,12 @@ async fn stricter_limit(subject: &Subject<'_>, server: &Server<'_>) -> Option<Fi
     let upkeep = server.driver.setup().upkeep().filter(|_| server.has_only_copy())?;
     let last_limit = upkeep.last_known().and_then(|known| known.memory_limit);
     let config = StartConfig { host, upgrade, upkeep, last_limit };
-    let outgrown = config.outgrown_limit(Vec::new(), CauseCode::MEMORY);
-    let finding = if upgrade.hooks.set_aside.is_built_in() {
-        outgrown
-    } else {
-        let alignment = config.trial(None).await;
-        match config.stricter_limit(&alignment, CauseCode::MEMORY).or(outgrown) {
-            None => config.unread_config(&alignment).await,
-            finding => finding,
-        }
-    };
-    if finding.is_some() { finding } else { config.unseen_limit().await }
+    let alignment = if upgrade.hooks.set_aside.is_built_in() { None } else { Some(config.trial(None).await) };
+    let stricter = alignment.as_ref().and_then(|found| config.stricter_limit(found, CauseCode::MEMORY));
+    match stricter.or_else(|| config.outgrown_limit(Vec::new(), CauseCode::MEMORY)) {
+        None => config.unseen_limit(alignment.is_some_and(|found| found.is_presumed)).await,
+        objection => objection,
+    }
 }
 
 /// Returns the evidence that needs no snapshot, except in the preflight, which assesses the one that it saves.

@@ -32,14 +32,22 @@ impl StartConfig<'_> {
         self.align(AlignMode::Trial, request, &clues).await
     }
 
-    /// Reports a config that can't be read before an upgrade, when no start may have been observed yet.
-    pub async fn unread_config(&self, alignment: &Alignment) -> Option<Finding> {
-        self.wanted_limit().filter(|_| alignment.is_presumed)?;
+    /// Reports a lower limit that Segue couldn't see: in a config that it can't read, or in a `start` hook. It may have been raised
+    /// before the sidecar's first poll.
+    pub async fn unseen_limit(&self, is_config_unread: bool) -> Option<Finding> {
+        let is_hook_opaque = !self.host.keeps_configured_limit(&self.upgrade.hooks.start);
+        self.wanted_limit().filter(|_| is_config_unread || is_hook_opaque)?;
+        let evicting = self.upkeep.usage(None).await.ok().filter(|usage| usage.evicts);
+        if !is_config_unread {
+            let text = "Segue can't see what the start hook does, and the server would evict keys if that sets a lower maxmemory \
+                        than it runs with";
+            let remedy = "check the hook if you have raised the limit at run time";
+            return evicting.map(|_| Finding::note(text).with_remedy(remedy));
+        }
         let text = "Segue can't read the server's config, and the server would evict keys as it starts if that has a lower maxmemory \
                     than it runs with";
         // An eviction policy without a limit suggests that the limit was lifted at run time.
-        let is_suspect =
-            self.upkeep.usage(None).await.is_ok_and(|usage| usage.evicts && usage.limit_bytes.is_none());
+        let is_suspect = evicting.is_some_and(|usage| usage.limit_bytes.is_none());
         let finding = if is_suspect { Finding::harm(CauseCode::MEMORY, text) } else { Finding::note(text) };
         Some(finding.with_remedy("let the sidecar's user read that file"))
     }
@@ -104,15 +112,6 @@ impl StartConfig<'_> {
             Finding::harm(waiver, text)
                 .with_remedy("make sure that it starts the server with enough room, and then use the waiver"),
         )
-    }
-
-    /// Names the risk that remains if [`Self::outgrown_limit`] finds none, because a limit may have been raised before the sidecar's
-    /// first poll.
-    pub async fn unseen_limit(&self) -> Option<Finding> {
-        self.wanted_limit().filter(|_| !self.host.keeps_configured_limit(&self.upgrade.hooks.start))?;
-        self.upkeep.usage(None).await.ok().filter(|usage| usage.evicts)?;
-        let text = "Segue can't see what the start hook does, and the server would evict keys if that sets a lower maxmemory than it runs with";
-        Some(Finding::note(text).with_remedy("check the hook if you have raised the limit at run time"))
     }
 
     /// Returns whether `limit` evicts, and isn't known to be far above the server's data.
