@@ -29,8 +29,8 @@ impl Node<'_> {
         if has_only_copy && !self.request.waives_proof {
             check_plain(&needed, unit)?;
         }
-        needed.extend(self.limit_overrides(&given));
         needed.retain(|_, value| is_plain(value));
+        needed.extend(self.limit_overrides(&given));
         Ok(needed)
     }
 
@@ -72,7 +72,9 @@ fn for_files(given: &UnitOptions, dir: &Path, data: &DataFiles) -> Settings {
 fn for_limit(given: &UnitOptions, last: &MemoryLimit) -> Settings {
     let mut needed = Settings::new();
     let policy = vital::portable_policy(last).into_bytes();
-    if given.value("maxmemory-policy").is_some_and(|value| !value.eq_ignore_ascii_case(&policy)) {
+    if is_plain(&policy)
+        && given.value("maxmemory-policy").is_some_and(|value| !value.eq_ignore_ascii_case(&policy))
+    {
         needed.insert("maxmemory-policy".to_owned(), policy);
     }
     let has_room =
@@ -149,11 +151,13 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_could_add_anything_else_to_the_unit_is_refused() {
+    fn no_value_adds_anything_else_to_the_unit() {
         for name in ["a\nExecStartPre=+/bin/true", "a ; b", "a$HOME", "a%h", "a\\", "--port", ""] {
             let needed = for_files(&given("--dbfilename old.rdb"), Path::new("/"), &data(name));
             let refusal = check_plain(&needed, &Unit("db.service".to_owned())).unwrap_err().to_string();
             assert!(refusal.contains("its unit has another --dbfilename"), "{name:?}: {refusal}");
+            let needed = for_limit(&given("--maxmemory-policy noeviction"), &vital::memory_limit(9, name));
+            assert_eq!(shown(&needed), "", "{name:?}");
         }
     }
 }
