@@ -6,7 +6,7 @@ use anyhow::Result;
 use segue_hosts::{account::Account, systemd::Unit};
 use segue_redis::releases::settings::portable_name;
 
-use crate::files::{ConfigFiles, Word, path_of, vital};
+use crate::files::{ConfigFiles, Word, path_of, split, vital};
 
 #[derive(Default)]
 pub struct UnitOptions {
@@ -57,9 +57,9 @@ impl UnitOptions {
         for word in words.iter().map(AsRef::as_ref) {
             if let Some(option) = word.strip_prefix("--") {
                 // The server reads this word like a config line, so it may include arguments.
-                let mut parts = option.split_whitespace();
-                let name = portable_name(parts.next().unwrap_or_default());
-                options.push((name, parts.map(Word::from).collect()));
+                let mut parts = split(option.as_bytes()).unwrap_or_default().into_iter();
+                let name = portable_name(&String::from_utf8_lossy(&parts.next().unwrap_or_default()));
+                options.push((name, parts.collect()));
             } else if let Some((_, arguments)) = options.last_mut() {
                 arguments.push(word.into());
             }
