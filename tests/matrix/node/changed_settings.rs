@@ -7,6 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::*;
 
 const RELEASES: [&str; 2] = ["redis-7.0", "redis-8.0"];
+const LOG_DIRECTORY: &str = "appendonlydir";
 /// Long enough for each sidecar to poll its server twice, and for files to differ in age.
 pub(super) const POLLS_TIME: Duration = Duration::from_secs(3);
 /// Long enough for each sidecar to read all settings again.
@@ -165,18 +166,36 @@ fn a_changed_directory_is_followed_once_the_config_has_it() -> Result<()> {
 }
 
 #[test]
-fn a_directory_that_the_server_has_yet_to_use_does_not_replace_its_own() -> Result<()> {
-    let mut site = single("appendonly yes\n")?;
-    site.init(&[], "")?;
-    site.upgrade("start --to redis-8.0")?;
-    let server = &site.nodes[0];
-    let planned = server.dir.join("planned");
-    fs::create_dir(&planned)?;
-    server.configure(&format!("dir {}\n", planned.display()))?;
-    server.ask::<()>("SET kept 1")?;
-    server.crash()?;
-    site.segue(0, "upgrade rollback --wait --timeout 3m")?;
-    assert_eq!(server.ask::<Option<u8>>("GET kept")?, Some(1));
+fn another_directory_with_an_earlier_log_does_not_replace_the_servers_own() -> Result<()> {
+    for is_in_use in [false, true] {
+        let mut site = single("appendonly yes\nenable-protected-configs yes\n")?;
+        site.init(&[], "")?;
+        site.upgrade("start --to redis-8.0")?;
+        let server = &site.nodes[0];
+        let other = server.dir.join("other");
+        fs::create_dir_all(other.join(LOG_DIRECTORY))?;
+        let copies = fs::read_dir(server.dir.join(LOG_DIRECTORY))?
+            .map(|part| {
+                let part = part?;
+                Ok((other.join(LOG_DIRECTORY).join(part.file_name()), fs::read(part.path())?))
+            })
+            .collect::<Result<Vec<_>>>()?;
+        let restore = || copies.iter().try_for_each(|(file, content)| fs::write(file, content));
+        if is_in_use {
+            // The server saves there, but goes on appending to the file that it has open.
+            restore()?;
+            server.ask::<()>(&format!("CONFIG SET dir {}", other.display()))?;
+        }
+        sleep(SETTINGS_TIME);
+        ["SET kept 1", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
+        if !is_in_use {
+            restore()?;
+        }
+        server.configure(&format!("dir {}\n", other.display()))?;
+        server.crash()?;
+        site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+        assert_eq!(server.ask::<Option<u8>>("GET kept")?, Some(1), "{is_in_use}");
+    }
     Ok(())
 }
 

@@ -83,9 +83,7 @@ impl DataFiles {
                 fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))?;
             }
         }
-        let parts = self.log_parts(dir);
-        if self.appends && !parts.is_empty() {
-            let bytes = parts.iter().flat_map(fs::metadata).map(|part| part.len()).sum();
+        if let Some(bytes) = self.log_bytes(dir) {
             return Ok(StoredData::Log { age: age(self.appended_at(dir)), bytes });
         }
         let snapshot = dir.join(&self.snapshot);
@@ -115,10 +113,18 @@ impl DataFiles {
         saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > self.appended_at(dir))
     }
 
-    /// Returns the time of the latest data that these files have in `dir`, if there is any.
+    /// Returns the time of the data that a server would load from `dir`, if there is any.
     pub(crate) fn written_at(&self, dir: &Path) -> Option<SystemTime> {
-        let has_log = self.appends && !self.log_parts(dir).is_empty();
-        saved_at(&dir.join(&self.snapshot)).ok().max(has_log.then(|| self.appended_at(dir)))
+        match self.log_bytes(dir) {
+            Some(_) => Some(self.appended_at(dir)),
+            None => saved_at(&dir.join(&self.snapshot)).ok(),
+        }
+    }
+
+    /// Returns the size of the append-only files, if a server would load them from `dir`.
+    pub(crate) fn log_bytes(&self, dir: &Path) -> Option<u64> {
+        let parts = Some(self.log_parts(dir)).filter(|parts| self.appends && !parts.is_empty())?;
+        Some(parts.iter().flat_map(fs::metadata).map(|part| part.len()).sum())
     }
 
     /// Returns whether `name` is a snapshot that was begun after the recorded one.

@@ -10,6 +10,12 @@ use anyhow::{Result, bail};
 use super::{Node, record::Record, unit_options::UnitOptions};
 use crate::files::{DataFiles, path_of};
 
+/// What the server would load from a directory.
+struct Contents {
+    written_at: Option<SystemTime>,
+    log_bytes: Option<u64>,
+}
+
 impl Node<'_> {
     /// Returns the directory and the files with the newest data, even if [`Self::follow_directory`] would refuse them.
     pub(super) fn locate_data(&self, record: &Record) -> Result<(PathBuf, DataFiles)> {
@@ -56,23 +62,30 @@ impl Node<'_> {
         let Some(dir) = configured.filter(|dir| *dir != server.dir && is_new(dir)) else {
             return Ok(server.dir.clone());
         };
-        let written_at = self.written_at(record, &dir)?;
-        let has_data = written_at.is_some() && written_at >= self.written_at(record, &server.dir)?;
+        let (new, old) = (self.contents(record, &dir)?, self.contents(record, &server.dir)?);
+        // A copy of an earlier log has the time at which it was made.
+        let is_partial = self.polled_directory() == Some(&server.dir) && new.log_bytes < old.log_bytes;
+        let has_data = new.written_at.is_some() && new.written_at >= old.written_at && !is_partial;
         Ok(if has_data { dir } else { server.dir.clone() })
     }
 
     /// Returns the directory in which the sidecar last saw the server, if that has later data than the `saved` one.
     fn unsaved_directory(&self, record: &Record, saved: &Path) -> Result<Option<&Path>> {
         let Some(polled) = self.polled_directory().filter(|polled| *polled != saved) else { return Ok(None) };
-        Ok((self.written_at(record, polled)? > self.written_at(record, saved)?).then_some(polled))
+        let is_later = self.contents(record, polled)?.written_at > self.contents(record, saved)?.written_at;
+        Ok(is_later.then_some(polled))
     }
 
     fn polled_directory(&self) -> Option<&Path> {
         self.request.polled.dir.as_deref().map(path_of)
     }
 
-    fn written_at(&self, record: &Record, dir: &Path) -> Result<Option<SystemTime>> {
+    fn contents(&self, record: &Record, dir: &Path) -> Result<Contents> {
         let data = self.newest_files(record, dir)?;
-        record.server()?.service.account.run(|| Ok(data.written_at(dir)))
+        record
+            .server()?
+            .service
+            .account
+            .run(|| Ok(Contents { written_at: data.written_at(dir), log_bytes: data.log_bytes(dir) }))
     }
 }
