@@ -36,6 +36,7 @@ pub fn judge(status: &FullStatus, repairs: Option<&Repairs>) -> Option<DataResul
     reasons.extend(client_impact::lost_writes(status).map(|lost| (DataLoss::Lost, lost)));
     reasons.extend(of_failovers(status));
     reasons.extend(of_memory(status));
+    reasons.extend(of_missing_data(status));
     reasons.sort_by_key(|(loss, _)| std::cmp::Reverse(*loss));
     Some(DataResult {
         loss: reasons.first().map_or(DataLoss::None, |(loss, _)| *loss),
@@ -234,6 +235,14 @@ fn of_memory(status: &FullStatus) -> Option<Reason> {
         || facts.waived.contains(&CauseCode::ROLLBACK_MEMORY);
     may_evict
         .then(|| (DataLoss::Unknown, "the old release may have evicted keys for lack of memory".to_owned()))
+}
+
+fn of_missing_data(status: &FullStatus) -> Option<Reason> {
+    let waiver = CauseCode::DATA_MISSING;
+    let is_waived = status.facts.as_ref()?.waived.contains(&waiver);
+    is_waived.then(|| {
+        (DataLoss::Unknown, format!("the waiver {waiver} allows a master to start without all of its data"))
+    })
 }
 
 #[cfg(test)]

@@ -75,6 +75,9 @@ pub struct Request {
     /// Whether such a server is to be stopped even without proof that its files have every write.
     #[serde(default)]
     pub waives_proof: bool,
+    /// Whether the operator accepts that such a server starts without some of its data.
+    #[serde(default)]
+    pub waives_data: bool,
     /// Whether the operator accepts that the disk may have no room for the snapshots.
     #[serde(default)]
     pub waives_disk: bool,
@@ -193,6 +196,7 @@ impl Request {
             accepts_losses: false,
             needs_room: false,
             waives_proof: false,
+            waives_data: false,
             waives_disk: false,
             waives_memory: false,
             lacks_waivers: false,

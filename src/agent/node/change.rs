@@ -60,6 +60,7 @@ impl Node {
             memory_limit: known.memory_limit,
             accepts_losses: accepts_losses(transaction, generation),
             waives_proof: transaction.waives(CauseCode::ONLY_COPY),
+            waives_data: transaction.waives(CauseCode::DATA_MISSING),
             waives_disk: transaction.waives(Code::DiskFull),
             waives_memory: transaction.waives(CauseCode::MEMORY)
                 || transaction.waives(CauseCode::ROLLBACK_MEMORY),

@@ -166,6 +166,24 @@ fn a_changed_directory_is_followed_once_the_config_has_it() -> Result<()> {
 }
 
 #[test]
+fn giving_up_an_unsaved_directory_is_not_reported_as_lossless() -> Result<()> {
+    let mut site = single("appendonly yes\nenable-protected-configs yes\n")?;
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0 --waive only-copy")?;
+    let server = &site.nodes[0];
+    save_elsewhere(server)?;
+    server.ask::<()>("BGREWRITEAOF")?;
+    sleep(POLLS_TIME);
+    server.ask::<()>("SET kept newest")?;
+    server.crash()?;
+    assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 3m"), &["waive data-missing"])?;
+    site.segue(0, "upgrade waive data-missing")?;
+    let said = site.segue(0, "upgrade resume --wait --timeout 3m")?;
+    ensure!(said.contains("not known whether data was lost: the waiver data-missing"), "{said}");
+    assert_all_run(&site, RELEASES[0])
+}
+
+#[test]
 fn another_directory_with_an_earlier_log_does_not_replace_the_servers_own() -> Result<()> {
     for is_in_use in [false, true] {
         let mut site = single("appendonly yes\nenable-protected-configs yes\n")?;

@@ -30,12 +30,12 @@ impl Node<'_> {
         let dir = self.saved_directory(record)?;
         // Only the sidecar's request has that path, and it must not make the helper hand other data to the server.
         if self.has_only_copy(record)
-            && !self.request.waives_proof
+            && !self.request.waives_data
             && let Some(unsaved) = self.unsaved_directory(record, &dir)?
         {
             bail!(
                 "the server's newest data is in {0}, but it would start from {1}: set dir {0} in {2}, and in its unit if that has \
-                 --dir, and run segue upgrade resume; or accept the loss with segue upgrade waive only-copy",
+                 --dir, and run segue upgrade resume; or accept the loss with segue upgrade waive data-missing",
                 unsaved.display(),
                 dir.display(),
                 record.server()?.config.display()
