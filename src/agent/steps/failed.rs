@@ -137,6 +137,20 @@ impl StepContext<'_> {
         Err(self.withdraw_choice(revival, "the server's files no longer have the chosen copy").await)
     }
 
+    /// Checks that a server which was chosen without any data still has none. The operator may have brought its files back.
+    pub(super) async fn check_empty_choice(&self) -> Result<(), StepError> {
+        let is_empty = |revival: &&Revival| {
+            self.is_chosen()
+                && revival.chosen.as_ref().is_some_and(|chosen| chosen.copy.source == CopySource::Nothing)
+        };
+        let revival = self.transaction.revival_of(&self.node.name).filter(is_empty);
+        let Some((revival, upkeep)) = revival.zip(self.node.upkeep()) else { return Ok(()) };
+        match files::examine(self.node, upkeep, &self.transaction, self.old_store()).await {
+            Ok(StoredData::Nothing) | Err(_) => Ok(()),
+            Ok(_) => Err(self.withdraw_choice(revival, "the server has data files after all").await),
+        }
+    }
+
     /// Has the copies compared again, and returns the error with which the step waits for that.
     async fn withdraw_choice(&self, revival: &Revival, why: &str) -> StepError {
         let report = ServerReport::CopyChanged { revival: revival.number };

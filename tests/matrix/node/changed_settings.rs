@@ -184,6 +184,30 @@ fn giving_up_an_unsaved_directory_is_not_reported_as_lossless() -> Result<()> {
 }
 
 #[test]
+fn a_server_whose_files_have_been_moved_away_stays_down_until_they_are_found() -> Result<()> {
+    let mut site = single("appendonly yes\n")?;
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    let server = &site.nodes[0];
+    server.ask::<()>("SET kept 1")?;
+    sleep(POLLS_TIME);
+    server.crash()?;
+    let other = server.dir.join("other");
+    fs::create_dir(&other)?;
+    for name in [LOG_DIRECTORY, "dump.rdb"].into_iter().filter(|name| server.dir.join(name).exists()) {
+        fs::rename(server.dir.join(name), other.join(name))?;
+    }
+    assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 3m"), &["has no data files"])?;
+    ensure!(server.connect().is_err(), "the server has been started empty");
+
+    server.configure(&format!("dir {}\n", other.display()))?;
+    let said = site.segue(0, "upgrade resume --wait --timeout 3m")?;
+    ensure!(said.contains("Nothing was lost"), "{said}");
+    assert_eq!(server.ask::<Option<u8>>("GET kept")?, Some(1));
+    Ok(())
+}
+
+#[test]
 fn another_directory_with_an_earlier_log_does_not_replace_the_servers_own() -> Result<()> {
     for is_in_use in [false, true] {
         let mut site = single("appendonly yes\nenable-protected-configs yes\n")?;

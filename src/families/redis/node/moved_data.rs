@@ -5,9 +5,9 @@ use std::{
     time::SystemTime,
 };
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
-use super::{Node, record::Record, unit_options::UnitOptions};
+use super::{Node, record::Record, server::Server, unit_options::UnitOptions};
 use crate::files::{DataFiles, path_of};
 
 /// What the server would load from a directory.
@@ -47,6 +47,23 @@ impl Node<'_> {
         self.reporter.note(format!("the server's data has moved to {}", dir.display()));
         record.servers[0].dir = dir;
         self.save(record)
+    }
+
+    /// Fails if the files of a server with persistence are gone. Neither release may then be started, because it would serve without
+    /// the data.
+    pub(super) fn check_files_remain(&self, record: &Record) -> Result<()> {
+        let Server { dir, config, .. } = record.server()?;
+        let has_save_points = record.before.get("save").is_some_and(|points| !points.is_empty());
+        let had_files = record.has_new_data && (record.data.appends || has_save_points);
+        let needs_files = had_files && self.has_only_copy(record) && !self.request.waives_proof;
+        ensure!(
+            !needs_files || record.data.exist(dir),
+            "the master would start empty, because {} has no data files: put them back, or set dir in {} if you have moved them, \
+             and run segue upgrade resume; or accept the loss with segue upgrade waive only-copy",
+            dir.display(),
+            config.display()
+        );
+        Ok(())
     }
 
     /// Returns the directory that the unit or the config has got since the record, unless the recorded one has later data.
