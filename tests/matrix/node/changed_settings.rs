@@ -235,7 +235,8 @@ fn another_directory_with_an_earlier_log_does_not_replace_the_servers_own() -> R
         }
         server.configure(&format!("dir {}\n", other.display()))?;
         server.crash()?;
-        site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+        let said = site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+        ensure!(said.contains("Segue sets dir"), "{said}");
         assert_eq!(server.ask::<Option<u8>>("GET kept")?, Some(1), "{is_in_use}");
     }
     Ok(())

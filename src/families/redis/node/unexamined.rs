@@ -59,7 +59,13 @@ impl Node<'_> {
             lacking.extend(lacking_dir(&files.config, &server.dir));
             lacking
         };
-        for (name, value) in lacking_in(&present) {
+        let lacking = lacking_in(&present);
+        if lacking.contains_key("dir") {
+            let (config, dir) = (server.config.display(), server.dir.display());
+            self.reporter
+                .warn(format!("Segue sets dir {dir} in {config}, because that has the server's newest data"));
+        }
+        for (name, value) in lacking {
             present.config.set_value(&name, &value);
         }
         server.write(&present)?;
