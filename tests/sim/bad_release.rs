@@ -6,6 +6,7 @@ use fastrand::Rng;
 use segue_api::cause_code::CauseCode;
 use segue_core::PeerName;
 use segue_upgrade::{
+    roles::TIMERS,
     rollback::{queries::RepairQueries, repairs::Assurance},
     steps::Generation,
     transaction::Phase,
@@ -224,6 +225,9 @@ impl World {
         }
         note!(self, "{} is killed", self.names[at]);
         let kept = self.ledger.kept(self.servers[at].shard);
+        // It may have woken up since the probe that found it hung, in which case the mesh no longer lists its repair.
+        let thawed_ago = self.now.saturating_sub(self.servers[at].frozen_until);
+        self.servers[at].had_failed |= thawed_ago <= TIMERS.probe.as_millis() as Ms;
         self.end_process(at);
         self.seen.insert(Seen::Killed);
         if self.ledger.kept(self.servers[at].shard) != kept && !self.operator.accepts_losses {
