@@ -1,6 +1,10 @@
 //! Tests the rollback of crashed servers whose settings were changed during the upgrade.
 
-use std::{path::PathBuf, thread::sleep, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    thread::sleep,
+    time::Duration,
+};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -207,37 +211,83 @@ fn a_server_whose_files_have_been_moved_away_stays_down_until_they_are_found() -
     Ok(())
 }
 
+/// Returns a function that writes the server's present append-only files to `dir`.
+fn back_up_log(server: &Node, dir: &Path) -> Result<impl Fn() -> Result<()> + use<>> {
+    let copies = dir.join(LOG_DIRECTORY);
+    let mut parts = Vec::new();
+    for part in fs::read_dir(server.dir.join(LOG_DIRECTORY))? {
+        let part = part?;
+        parts.push((copies.join(part.file_name()), fs::read(part.path())?));
+    }
+    Ok(move || {
+        fs::create_dir_all(&copies)?;
+        Ok(parts.iter().try_for_each(|(file, content)| fs::write(file, content))?)
+    })
+}
+
+/// Returns an upgraded server with an append-only file, and an empty directory for it.
+fn with_other_directory() -> Result<(Site, PathBuf)> {
+    let mut site = single("appendonly yes\nenable-protected-configs yes\n")?;
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    let other = site.nodes[0].dir.join("other");
+    fs::create_dir(&other)?;
+    Ok((site, other))
+}
+
 #[test]
-fn another_directory_with_an_earlier_log_does_not_replace_the_servers_own() -> Result<()> {
+fn a_directory_that_is_empty_or_has_an_earlier_log_does_not_replace_the_servers_own() -> Result<()> {
     for is_in_use in [false, true] {
-        let mut site = single("appendonly yes\nenable-protected-configs yes\n")?;
-        site.init(&[], "")?;
-        site.upgrade("start --to redis-8.0")?;
+        let (site, other) = with_other_directory()?;
         let server = &site.nodes[0];
-        let other = server.dir.join("other");
-        fs::create_dir_all(other.join(LOG_DIRECTORY))?;
-        let copies = fs::read_dir(server.dir.join(LOG_DIRECTORY))?
-            .map(|part| {
-                let part = part?;
-                Ok((other.join(LOG_DIRECTORY).join(part.file_name()), fs::read(part.path())?))
-            })
-            .collect::<Result<Vec<_>>>()?;
-        let restore = || copies.iter().try_for_each(|(file, content)| fs::write(file, content));
         if is_in_use {
             // The server saves there, but goes on appending to the file that it has open.
-            restore()?;
+            back_up_log(server, &other)?()?;
             server.ask::<()>(&format!("CONFIG SET dir {}", other.display()))?;
         }
         sleep(SETTINGS_TIME);
         ["SET kept 1", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
-        if !is_in_use {
-            restore()?;
-        }
         server.configure(&format!("dir {}\n", other.display()))?;
         server.crash()?;
         let said = site.segue(0, "upgrade rollback --wait --timeout 3m")?;
         ensure!(said.contains("Segue sets dir"), "{said}");
         assert_eq!(server.ask::<Option<u8>>("GET kept")?, Some(1), "{is_in_use}");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_operator_chooses_between_two_logs_if_the_server_was_not_seen_with_the_later_one() -> Result<()> {
+    for has_moved in [false, true] {
+        let (site, other) = with_other_directory()?;
+        let server = &site.nodes[0];
+        let restore = back_up_log(server, &other)?;
+        server.ask::<()>(&format!("SET deleted {}", "x".repeat(10_000)))?;
+        sleep(SETTINGS_TIME);
+        let sidecar = Pid::from_raw(site.sidecars[0].pid().cast_signed()).context("no process ID")?;
+        kill_process(sidecar, Signal::STOP)?;
+        if has_moved {
+            server.ask::<()>("DEL deleted")?;
+            server.ask::<()>(&format!("CONFIG SET dir {}", other.display()))?;
+            server.ask::<()>("BGREWRITEAOF")?;
+            sleep(POLLS_TIME);
+        }
+        server.ask::<()>("SET kept 1")?;
+        server.crash()?;
+        if !has_moved {
+            restore()?;
+        }
+        server.configure(&format!("dir {}\n", other.display()))?;
+        kill_process(sidecar, Signal::CONT)?;
+
+        assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 3m"), &["have different data"])?;
+        if has_moved {
+            site.segue(0, "upgrade waive data-missing")?;
+        } else {
+            server.configure(&format!("dir {}\n", server.dir.display()))?;
+        }
+        site.segue(0, "upgrade resume --wait --timeout 3m")?;
+        assert_eq!(server.ask::<Option<u8>>("GET kept")?, Some(1), "{has_moved}");
     }
     Ok(())
 }

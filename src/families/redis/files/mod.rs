@@ -13,6 +13,7 @@
 //! | [`decide`] | chooses what to convert, as a pure function |
 //! | `refit` | carries that out on a host |
 //! | `remains` | examines and keeps the files of a server that has failed |
+//! | `directories` | compares its data in two directories |
 //! | `vital` | edits the settings that decide whether a start keeps the data |
 //! | `second_names` | links data files into a new directory |
 //! | `header` | detects which release wrote a snapshot, and when |
@@ -22,6 +23,7 @@ mod config;
 pub(crate) mod config_rewrite;
 mod data;
 pub mod decide;
+pub(crate) mod directories;
 mod fit;
 mod grammar;
 pub mod header;

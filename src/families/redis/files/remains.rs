@@ -163,20 +163,17 @@ fn age(time: SystemTime) -> Duration {
 }
 
 #[cfg(test)]
+impl<'a> FileEvidence<'a> {
+    pub(super) const fn only(polled: &'a PolledFiles) -> Self {
+        Self { config: None, configured_name: None, recorded_at: None, polled, has_exited_without_log: false }
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use segue_store::upkeep::Settings;
 
     use super::*;
-
-    const fn only(polled: &PolledFiles) -> FileEvidence<'_> {
-        FileEvidence {
-            config: None,
-            configured_name: None,
-            recorded_at: None,
-            polled,
-            has_exited_without_log: false,
-        }
-    }
 
     #[test]
     fn a_logged_shutdown_overrides_the_last_poll_only_if_its_snapshot_is_newer() {
@@ -189,7 +186,7 @@ mod tests {
                 let file = fs::File::create(dir.path().join(name)).unwrap();
                 file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(at_s)).unwrap();
             }
-            let evidence = FileEvidence { has_exited_without_log, ..only(polled) };
+            let evidence = FileEvidence { has_exited_without_log, ..FileEvidence::only(polled) };
             assert_eq!(DataFiles::of(&Settings::new()).newest(dir.path(), &evidence).appends, appends);
         }
     }
@@ -235,7 +232,7 @@ mod tests {
         let minute = Duration::from_mins(1);
         for (at, expected) in [(SystemTime::now() - minute, None), (SystemTime::now() + minute, Some(true))] {
             let polled = &PolledFiles { used_log: Some(true), at: Some(at), ..PolledFiles::default() };
-            let evidence = FileEvidence { config: Some(&config), ..only(polled) };
+            let evidence = FileEvidence { config: Some(&config), ..FileEvidence::only(polled) };
             assert_eq!(evidence.of_log().polled, expected);
         }
     }
@@ -249,7 +246,7 @@ mod tests {
         }
         let newest = |name: &str| {
             let polled = &PolledFiles { snapshot: Some(name.into()), ..PolledFiles::default() };
-            DataFiles::of(&Settings::new()).newest(dir.path(), &only(polled)).snapshot
+            DataFiles::of(&Settings::new()).newest(dir.path(), &FileEvidence::only(polled)).snapshot
         };
         assert_eq!(newest("newer.rdb"), Path::new("newer.rdb"));
         for name in ["older.rdb", "missing.rdb", dir.path().join("newer.rdb").to_str().unwrap()] {

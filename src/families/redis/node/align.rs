@@ -16,8 +16,7 @@ impl Node<'_> {
             AlignMode::Edit { newest } => {
                 let mut record = self.record().await?;
                 self.follow_directory(&mut record)?;
-                let server = record.server()?;
-                (server.clone(), self.newest_files(&record, &server.dir)?, newest)
+                (record.server()?.clone(), self.newest_files(&record)?, newest)
             }
         };
         let ServerFiles { config, acl } = server.read()?;

@@ -2,7 +2,7 @@
 //!
 //! Its record is from before its upgrade. What is newer comes from its files, and from the sidecar's last poll.
 
-use std::{os::unix::ffi::OsStrExt, path::Path};
+use std::os::unix::ffi::OsStrExt;
 
 use anyhow::Result;
 use segue_store::{failure::MemoryLimit, upkeep::Settings};
@@ -21,8 +21,18 @@ use crate::{
 };
 
 impl Node<'_> {
-    /// Returns the files in `dir` with the newest data. `appends` is set if those are the append-only files.
-    pub(super) fn newest_files(&self, record: &Record, dir: &Path) -> Result<DataFiles> {
+    /// Returns the files with the newest data. `appends` is set if those are the append-only files.
+    pub(super) fn newest_files(&self, record: &Record) -> Result<DataFiles> {
+        let dir = &record.server()?.dir;
+        self.with_evidence(record, |evidence| record.data.newest(dir, evidence))
+    }
+
+    /// Gathers what may be newer than the record, and runs `judge` on that with the server's rights.
+    pub(super) fn with_evidence<T: Send>(
+        &self,
+        record: &Record,
+        judge: impl FnOnce(&FileEvidence<'_>) -> T + Send,
+    ) -> Result<T> {
         let server = record.server()?;
         let config = server.read().ok().map(|files| files.config);
         let examined = record.examined.as_ref();
@@ -39,7 +49,7 @@ impl Node<'_> {
             polled: &self.request.polled,
             has_exited_without_log: logged.is_some_and(|lines| health::ends_without_aof(&lines)),
         };
-        server.service.account.run(|| Ok(record.data.newest(dir, &evidence)))
+        server.service.account.run(|| Ok(judge(&evidence)))
     }
 
     /// Has the next start load the newest files, with the last memory limit. That goes for the new release too, which is started
@@ -52,7 +62,7 @@ impl Node<'_> {
         let mut rolled_back = present.clone();
         record.old.changes.apply(&mut rolled_back, record.old.build.level()?, &record.edits);
 
-        let newest = self.newest_files(record, &server.dir)?;
+        let newest = self.newest_files(record)?;
         let limit = self.request.memory_limit.as_ref();
         let lacking_in = |files: &ServerFiles| {
             let mut lacking = lacking_settings(files, &record.data, &newest, limit);

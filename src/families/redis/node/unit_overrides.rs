@@ -22,7 +22,7 @@ impl Node<'_> {
         let data = if self.upgrade.hooks.set_aside.is_built_in() {
             Some(record.data.clone())
         } else {
-            has_only_copy.then(|| self.newest_files(record, &server.dir)).transpose()?
+            has_only_copy.then(|| self.newest_files(record)).transpose()?
         };
         let mut needed =
             self.unless_ignored(data.iter().flat_map(|data| for_files(&given, &server.dir, data)));

@@ -46,12 +46,8 @@ impl OwnFiles {
                 has_exited_without_log: health::read_log(settings)
                     .is_some_and(|log| health::ends_without_aof(&log)),
             };
-            let written_at = |dir: &Path| data.newest(dir, &evidence).written_at(dir);
-            if let Some(polled) = polled.dir.as_deref().map(path_of)
-                && polled != dir
-                && written_at(polled) > written_at(dir)
-            {
-                *dir = polled.to_owned();
+            if let Some(unsaved) = data.unsaved_dir(dir, &evidence) {
+                *dir = unsaved.to_owned();
             }
             data = data.newest(dir, &evidence);
         }
