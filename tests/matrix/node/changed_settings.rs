@@ -201,7 +201,11 @@ fn a_server_whose_files_have_been_moved_away_stays_down_until_they_are_found() -
     for name in [LOG_DIRECTORY, "dump.rdb"].into_iter().filter(|name| server.dir.join(name).exists()) {
         fs::rename(server.dir.join(name), other.join(name))?;
     }
+    let mistyped = format!("dir {}\n", server.dir.join("mistyped").display());
+    fs::create_dir(server.dir.join("mistyped"))?;
+    server.configure(&mistyped)?;
     assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 3m"), &["has no data files"])?;
+    ensure!(fs::read_to_string(server.file())?.ends_with(&mistyped), "the config was edited");
     ensure!(server.connect().is_err(), "the server has been started empty");
 
     server.configure(&format!("dir {}\n", other.display()))?;

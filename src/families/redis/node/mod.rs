@@ -526,7 +526,6 @@ impl Node<'_> {
         self.keep_files(&mut record)?;
         if is_unexamined {
             self.catch_up_with_changes(&mut record)?;
-            self.check_files_remain(&record)?;
         }
         // The data come first, because a refusal has to leave everything as it is.
         if let Err(why) = self.fit_data(&mut record) {

@@ -42,13 +42,13 @@ impl Node<'_> {
 
     /// Fails if the files of a server with persistence are gone. Neither release may then be started, because it would serve without
     /// the data.
-    pub(super) fn check_files_remain(&self, record: &Record) -> Result<()> {
+    pub(super) fn check_files_remain(&self, record: &Record, data: &DataFiles) -> Result<()> {
         let Server { dir, config, .. } = record.server()?;
         let has_save_points = record.before.get("save").is_some_and(|points| !points.is_empty());
-        let had_files = record.has_new_data && (record.data.appends || has_save_points);
+        let had_files = record.has_new_data && (data.appends || has_save_points);
         let needs_files = had_files && self.has_only_copy(record) && !self.request.waives_proof;
         ensure!(
-            !needs_files || record.data.exist(dir),
+            !needs_files || data.exist(dir),
             "the master would start empty, because {} has no data files: put them back, or set dir in {} if you have moved them, \
              and run segue upgrade resume; or accept the loss with segue upgrade waive only-copy",
             dir.display(),

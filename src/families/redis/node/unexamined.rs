@@ -63,10 +63,15 @@ impl Node<'_> {
         record.old.changes.apply(&mut rolled_back, record.old.build.level()?, &record.edits);
 
         let newest = self.newest_files(record)?;
+        let is_configured = [&present, &rolled_back].iter().any(|files| files.config.is_on("appendonly"));
+        let appends = newest.appends || is_configured || record.data.appends;
+        let next = DataFiles { appends, ..newest.clone() };
+        self.check_files_remain(record, &next)?;
+
         let limit = self.request.memory_limit.as_ref();
         let lacking_in = |files: &ServerFiles| {
             let mut lacking = lacking_settings(files, &record.data, &newest, limit);
-            lacking.extend(lacking_dir(&files.config, &server.dir));
+            lacking.extend(lacking_dir(&files.config, &server.dir).filter(|_| newest.exist(&server.dir)));
             lacking
         };
         let lacking = lacking_in(&present);
@@ -82,15 +87,13 @@ impl Node<'_> {
         let lacking = lacking_in(&rolled_back);
         record.old.changes.add(lacking, &present, &record.edits);
 
-        let is_configured = [&present, &rolled_back].iter().any(|files| files.config.is_on("appendonly"));
-        let appends = newest.appends || is_configured || record.data.appends;
         // A server that is to load an append-only file ignores its snapshot, even if there is no such file.
         if appends && !newest.appends && self.has_only_copy(record) {
             let Server { dir, service, .. } = &server;
             let has_snapshot = || dir.join(&newest.snapshot).exists();
             service.account.run(|| if has_snapshot() { newest.rebuild_log(dir) } else { Ok(()) })?;
         }
-        record.data = DataFiles { appends, ..newest };
+        record.data = next;
         self.save(record)
     }
 }
