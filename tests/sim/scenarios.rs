@@ -507,6 +507,41 @@ fn a_master_that_cannot_save_its_role_does_not_sync_from_a_successor_that_was_pr
 }
 
 #[test]
+fn a_hung_server_that_wakes_up_during_its_repair_is_not_stopped_beside_another() {
+    // The master freezes in the rollback, Sentinel replaces it, and the next switchover is slow.
+    let mut setup =
+        faults! { After(13_711) => FreezeServer Master, 0; At(Release) => DropIncoming Target, 0; };
+    setup.faults[1].time = 5680;
+    setup.strategy = UpgradeStrategy {
+        order: Order::MasterFirst,
+        batch: 3,
+        canary: 3,
+        canary_soak: Duration::ZERO,
+        hold_before_master: true,
+        soak: Duration::from_secs(4),
+        attempts_max: 1,
+        step_time_max: Duration::from_secs(18),
+        gate_time_max: Duration::from_secs(9),
+        ..setup.strategy
+    };
+    let mut setup = Setup {
+        seed: 2_663_508_218,
+        down_after: Some(5000),
+        is_durable: false,
+        config_writer: ConfigWriter::Nobody,
+        rolls_back: true,
+        writes_newer_content: true,
+        is_troubled: true,
+        ..setup
+    };
+    let mut runner = Runner::new();
+    for frozen_ms in (16_030..17_500).step_by(100) {
+        setup.faults[0].time = frozen_ms;
+        runner.run(setup.clone()).unwrap_or_else(|why| panic!("{frozen_ms} ms: {why}"));
+    }
+}
+
+#[test]
 fn others_do_not_restore_a_master_while_its_held_successor_is_silent() {
     let setup = faults! {
         At(Hold) => KillSidecar Target, 30;

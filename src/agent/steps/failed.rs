@@ -289,8 +289,13 @@ impl StepContext<'_> {
         let Some(upkeep) = self.node.upkeep().filter(|_| self.repairs_servers() && !self.keeps_role()) else {
             return Ok(());
         };
-        if upkeep.presence().await != Presence::Hangs {
-            return Ok(());
+        match upkeep.presence().await {
+            Presence::Hangs => {}
+            // Its repair is about to be withdrawn, and then no step would start it again.
+            Presence::Answers if self.transaction.outage_of(&self.node.name).is_some() => {
+                return Err(recovering());
+            }
+            _ => return Ok(()),
         }
         let absent_since = self.node.sightings.lock().absent_since;
         let is_hung =
