@@ -357,6 +357,27 @@ fn a_server_with_options_in_a_variable_runs_valkey_under_its_own_unit() -> Resul
 
 #[test]
 #[ignore = "too long for every change: boots four Debian hosts"]
+fn a_private_directory_with_a_log_changes_its_owner_in_both_directions() -> Result<()> {
+    let site = Site::without_servers()?;
+    let server = &site.machines[0];
+    server.start_store("apt", &server.host)?;
+    server.run(
+        "systemctl disable --now redis-sentinel && install -d -o redis -g redis -m 700 /srv/data && \
+         mkdir -p /etc/systemd/system/redis-server.service.d && \
+         printf '[Service]\\nReadWritePaths=/srv/data\\n' >/etc/systemd/system/redis-server.service.d/data.conf && \
+         printf 'dir /srv/data\\nappendonly yes\\n' >>/etc/redis/redis.conf && \
+         systemctl daemon-reload && systemctl restart redis-server && redis-cli set kept 1",
+    )?;
+    site.expect(DEPLOY, 0, &["ready:"])?;
+    for (command, owner) in [("start --to valkey-8.1", "valkey"), ("rollback", "redis")] {
+        site.expect(&format!("segue upgrade {command} --wait"), 0, &[])?;
+        assert_eq!(server.run("redis-cli get kept && stat -c %U /srv/data")?, format!("1\n{owner}\n"));
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "too long for every change: boots four Debian hosts"]
 fn a_single_server_returns_from_valkeys_paths_without_a_doubt_about_its_data() -> Result<()> {
     let site = Site::without_servers()?;
     let server = &site.machines[0];

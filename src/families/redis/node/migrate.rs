@@ -242,6 +242,10 @@ pub(super) fn take_over(left: &Server, server: &Server, data: Option<&DataFiles>
     old_unit.hold()?;
     // A boot may have started it again.
     old_unit.control(&["stop"])?;
+    // These come first, because the new user may be unable to enter them.
+    let is_in_place = left.dir == server.dir && data.is_some();
+    let stayed = server.named.iter().map(PathBuf::as_path).chain(is_in_place.then_some(&*server.dir));
+    stayed.flat_map(Path::ancestors).try_for_each(|path| give(path, old, new))?;
     for dir in [Some(&*server.dir), server.log.as_deref().and_then(Path::parent)].into_iter().flatten() {
         create_dir(dir, &server.product, new)?;
     }
@@ -259,9 +263,6 @@ pub(super) fn take_over(left: &Server, server: &Server, data: Option<&DataFiles>
                 .try_for_each(|path| give(path, old, new))?;
         }
     }
-    let is_in_place = left.dir == server.dir && data.is_some();
-    let stayed = server.named.iter().map(PathBuf::as_path).chain(is_in_place.then_some(&*server.dir));
-    stayed.flat_map(Path::ancestors).try_for_each(|path| give(path, old, new))?;
     unit.release()
 }
 
