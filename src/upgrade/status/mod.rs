@@ -385,7 +385,9 @@ fn advice(pause: &Pause, transaction: &Transaction) -> String {
 fn advice_on_copies(pause: &Pause, transaction: &Transaction) -> String {
     let revival = pause.node.as_ref().and_then(|master| transaction.revival_of(master));
     let mut copies = revival.into_iter().flat_map(|revival| revival.copies.values());
-    let has_usable_copy = copies.any(|copy| copy.obstacle.is_none() && copy.source != CopySource::Nothing);
+    // A hung server without persistence can only be given up.
+    let has_usable_copy =
+        copies.any(|copy| copy.obstacle.is_none() && (copy.source != CopySource::Nothing || copy.is_hung));
     let advice = if revival.is_some_and(|revival| !revival.copies.contains_key(&revival.master)) {
         "start that sidecar; the rollback then continues by itself"
     } else if revival.is_some_and(|revival| transaction.unkept_copy(&revival.master).is_some()) {
@@ -396,6 +398,9 @@ fn advice_on_copies(pause: &Pause, transaction: &Transaction) -> String {
     } else if has_usable_copy {
         "to continue from the best copy, run segue upgrade rollback --accept-losses, which keeps the files of the others. If the \
          shard gets a master in another way, the rollback continues by itself"
+    } else if revival.is_some_and(|revival| revival.has_failed_copy) {
+        "follow the advice above for the best copy, and run segue upgrade resume; or start the master with its files yourself, if \
+         necessary with segue rescue"
     } else {
         "start the master with its files yourself, if necessary with segue rescue; the rollback then continues by itself"
     };

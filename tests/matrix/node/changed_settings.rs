@@ -297,6 +297,35 @@ fn the_operator_chooses_between_two_logs_if_the_server_was_not_seen_with_the_lat
 }
 
 #[test]
+fn a_failed_server_without_persistence_returns_empty_and_is_reported_as_lost() -> Result<()> {
+    for hangs in [false, true] {
+        let mut site = single("save \"\"\n")?;
+        site.init(&[], "")?;
+        site.upgrade("start --to redis-8.0")?;
+        let server = &site.nodes[0];
+        server.ask::<()>("SET lost 1")?;
+        sleep(POLLS_TIME);
+        let mut rollback = "upgrade rollback --wait --timeout 3m".to_owned();
+        if hangs {
+            let info = server.ask::<String>("INFO server")?;
+            let pid = info.lines().find_map(|line| line.strip_prefix("process_id:")?.trim().parse().ok());
+            kill_process(pid.and_then(Pid::from_raw).context("no process ID")?, Signal::STOP)?;
+            assert_fails_with(
+                site.segue(0, &rollback),
+                &["only the hung process", "run segue upgrade rollback --accept-losses"],
+            )?;
+            rollback += " --accept-losses";
+        } else {
+            server.crash()?;
+        }
+        let said = site.segue(0, &rollback)?;
+        ensure!(said.contains("Data was lost") && !said.contains("set-aside failed"), "{hangs}: {said}");
+        assert_all_run(&site, RELEASES[0])?;
+    }
+    Ok(())
+}
+
+#[test]
 fn a_change_of_the_log_after_the_last_poll_is_followed() -> Result<()> {
     for (before, after, last) in [("no", "yes", "PING"), ("yes", "no", "SAVE")] {
         let mut site = single(&format!("save 900 1\nappendonly {before}\n"))?;

@@ -580,8 +580,10 @@ impl Node<'_> {
         let refit = self.refit(dir, record.data.clone(), record.writer()?, record.target(self.request))?;
         if self.has_only_copy(record) {
             // An upgrade fails at this, so that the operator learns of it. Taking the node back must still start the server.
+            // A failed server gets here without files only if it has no persistence.
+            let has_nothing_to_keep = !record.has_new_data || !record.is_prepared;
             let may_start_empty =
-                self.request.waives_proof || !record.has_new_data && self.request.is_rollback;
+                self.request.waives_proof || self.request.is_rollback && has_nothing_to_keep;
             if may_start_empty && !record.data.exist(dir) {
                 self.reporter.note("the server starts empty, because it has left no data files");
                 return Ok(());

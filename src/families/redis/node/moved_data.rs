@@ -44,8 +44,8 @@ impl Node<'_> {
     /// the data.
     pub(super) fn check_files_remain(&self, record: &Record, data: &DataFiles) -> Result<()> {
         let Server { dir, config, .. } = record.server()?;
-        let has_save_points = record.before.get("save").is_some_and(|points| !points.is_empty());
-        let had_files = record.has_new_data && (data.appends || has_save_points);
+        let may_have_saved = record.before.get("save").is_none_or(|points| !points.is_empty());
+        let had_files = record.has_new_data && (data.appends || may_have_saved);
         let needs_files = had_files && self.has_only_copy(record) && !self.request.waives_proof;
         ensure!(
             !needs_files || data.exist(dir),
