@@ -77,6 +77,8 @@ pub struct LastKnown {
     pub log_bytes: u64,
     /// The latest readings of that log since its last rewrite, oldest first.
     pub log_marks: Vec<LogMark>,
+    /// Changes with each save and each rewrite of the log, which may write to another place than the last.
+    pub file_signs: [u64; 3],
     /// Whether logging was turned off.
     pub is_log_off: bool,
     /// The server had no write beyond this offset. Pings and published messages may have advanced its offset further.

@@ -60,6 +60,7 @@ impl World {
             memory_limit: None,
             first_limit: None,
             seen_at: None,
+            file_signs: [0; 3],
             is_log_off: !self.setup.is_durable,
             log_bytes: 0,
             // A simulated log has no size, and never lacks a write.

@@ -109,7 +109,7 @@ pub(super) const GATE_WAIVERS: [(CauseCode, &str); 10] = [
     ),
     (
         CauseCode::DATA_MISSING,
-        "A master that has restarted in place goes on without the keys that it hasn't loaded.",
+        "A master that has restarted in place goes on without the keys that it hasn't loaded. A failed one starts from the directory in its config, although another may have newer data.",
     ),
     (
         CauseCode::UNKEPT_WRITES,

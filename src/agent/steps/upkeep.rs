@@ -26,8 +26,9 @@ use crate::{
 /// Interval between two readings of the settings that a rollback restores if the server has failed.
 const SETTINGS_PERIOD: Duration = Duration::from_secs(5);
 
-/// The memory limit, and whether the log is off. Restoring outdated values of these could lose data, so a change is read at once.
-type VitalSettings = (Option<MemoryLimit>, bool);
+/// The memory limit, whether the log is off, and the signs of new files. Outdated settings could then lose data, so a change has them
+/// read at once.
+type VitalSettings = (Option<MemoryLimit>, bool, [u64; 3]);
 
 /// Estimates the recent peak growth rate of the replication stream.
 #[derive(Default)]
@@ -130,7 +131,8 @@ impl Keeper<'_> {
 
     async fn remember_settings(&mut self, transaction: &Transaction) {
         let Node { clock, polled_settings, .. } = self.node;
-        let vital = self.upkeep.last_known().map(|known| (known.memory_limit, known.is_log_off));
+        let vital =
+            self.upkeep.last_known().map(|known| (known.memory_limit, known.is_log_off, known.file_signs));
         let is_outdated = |(at, then): &(Instant, _)| *then != vital || clock.since(*at) >= SETTINGS_PERIOD;
         if transaction.phase.is_over() {
             *polled_settings.lock() = None;

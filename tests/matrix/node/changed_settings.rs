@@ -137,9 +137,11 @@ pub(super) fn save_elsewhere(server: &Node) -> Result<PathBuf> {
     let dir = server.dir.join("elsewhere");
     fs::create_dir(&dir)?;
     ["SET kept old", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
+    // A server reports the time of its last save in seconds.
+    sleep(POLLS_TIME);
     server.ask::<()>(&format!("CONFIG SET dir {}", dir.display()))?;
-    sleep(SETTINGS_TIME);
     ["SET kept new", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
+    sleep(POLLS_TIME);
     Ok(dir)
 }
 

@@ -315,7 +315,7 @@ fn a_units_command_line_does_not_undo_what_the_data_depends_on() -> Result<()> {
         "install -d -o redis /var/lib/redis/last && sed -i 's|/var/lib/redis|&/last|' /etc/default/redis-options && \
          redis-cli config set dir /var/lib/redis/last && redis-cli set later 1 && redis-cli save && systemctl stop redis-server",
     )?;
-    site.expect(ROLLBACK, 0, &["data has moved to /var/lib/redis/last"])?;
+    site.expect(ROLLBACK, 0, &["latest files are in /var/lib/redis/last"])?;
     server.assert_serves(STORE_PORT, OLD)?;
     ensure!(server.run("redis-cli get later")? == "1\n");
     Ok(())

@@ -35,7 +35,11 @@ impl Node<'_> {
         if location.saved == record.server()?.dir {
             return Ok(());
         }
-        self.reporter.note(format!("the server's data has moved to {}", location.saved.display()));
+        self.reporter.note(format!(
+            "the server's latest files are in {}; any in {} stay there",
+            location.saved.display(),
+            record.server()?.dir.display()
+        ));
         record.servers[0].dir = location.saved;
         self.save(record)
     }
@@ -101,7 +105,7 @@ impl Location {
         ensure!(
             !self.is_unproven,
             "{0} and {saved} have different data, and it is not known whether the server has used the latter: if it hasn't, {1}; \
-             otherwise run segue upgrade waive data-missing",
+             to start from {saved}, run segue upgrade waive data-missing",
             server.dir.display(),
             remedy(&server.dir)
         );

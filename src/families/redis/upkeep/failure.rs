@@ -43,6 +43,8 @@ const LOG_MARKS_MAX: usize = 16;
 /// The fields of which a write changes at least one, even if a save has reset the count of changes.
 const WRITE_SIGNS: [&str; 4] =
     ["master_replid", "rdb_changes_since_last_save", "rdb_last_save_time", "rdb_saves"];
+/// See [`LastKnown::file_signs`].
+const FILE_SIGNS: [&str; 3] = ["rdb_last_save_time", "aof_base_size", "aof_rewrite_in_progress"];
 
 const SAVE_POLL_PERIOD: Duration = Duration::from_millis(100);
 
@@ -97,6 +99,7 @@ impl PersistenceWatch {
             has_current_log,
             log_bytes: info.number("aof_current_size"),
             log_marks,
+            file_signs: FILE_SIGNS.map(|field| info.number(field)),
             is_log_off: !appends,
             written_until,
             unsaved_changes: info.number("rdb_changes_since_last_save"),
