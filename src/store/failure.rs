@@ -200,6 +200,8 @@ pub enum StoredData {
         age: Duration,
         bytes: u64,
     },
+    /// A log that the server has replaced with one in another place.
+    ReplacedLog,
     /// `position` is the replication ID and the offset, if the snapshot records them.
     Snapshot {
         age: Duration,

@@ -128,7 +128,7 @@ impl StepContext<'_> {
             Ok(StoredData::Nothing) => chosen.copy.source != CopySource::Nothing,
             Ok(StoredData::Snapshot { position, .. }) => offset(&position) < offset(&chosen.copy.position),
             // The conversion reads the files, and the count after the start shows what is missing.
-            Ok(StoredData::Log { .. }) | Err(_) => false,
+            Ok(StoredData::Log { .. } | StoredData::ReplacedLog) | Err(_) => false,
         };
         if !has_lost_data {
             self.record_least_keys(&chosen.copy);

@@ -21,6 +21,7 @@ pub fn fuzz_answer(text: &str) {
     }
     drop((header::in_head(text.as_bytes()), header::position_in(text.as_bytes())));
     drop((health::workload(&info), health::end_in(text, 1), health::ends_without_aof(text)));
+    let _name = health::last_aof_part(text);
     drop((StartFailure::in_log(text, true), isolate_nodes(text.as_bytes())));
     drop(UnitOptions::parse(&text.split('\0').collect::<Vec<_>>()).value("dir"));
     drop(census::count(&[text.to_owned()]));

@@ -346,7 +346,7 @@ pub(super) fn describe_copy(node: &PeerName, copy: &DataCopy, now_ms: u64) -> St
         let age = Duration::from_secs(now_ms.saturating_sub(at_ms) / 1000);
         text += &format!(", {} old", humantime::format_duration(age));
     } else if copy.source == CopySource::Log {
-        text += ", of unknown age because they can't be read or have shrunk since the last poll, as after a rewrite";
+        text += ", of unknown age because they can't be read, or have shrunk or been rewritten since the last poll";
     }
     if let Some(obstacle) = &copy.obstacle {
         text += &format!(" ({obstacle})");

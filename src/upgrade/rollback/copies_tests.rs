@@ -233,7 +233,9 @@ fn a_master_that_runs_on_as_a_replica_is_not_complete_beside_a_later_log() {
 #[test]
 fn a_doubt_explains_a_log_without_an_age() {
     let shrunk = DataCopy { source: CopySource::Log, ..DataCopy::default() };
-    assert!(describe_copy(&"n1".into(), &shrunk, 0).contains("have shrunk since the last poll"));
+    assert!(
+        describe_copy(&"n1".into(), &shrunk, 0).contains("have shrunk or been rewritten since the last poll")
+    );
 }
 
 #[test]

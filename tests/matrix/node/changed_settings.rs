@@ -299,6 +299,29 @@ fn the_operator_chooses_between_two_logs_if_the_server_was_not_seen_with_the_lat
 }
 
 #[test]
+fn a_log_counts_as_complete_after_an_unseen_rewrite_only_if_that_was_in_its_directory() -> Result<()> {
+    for (has_moved, result) in [(false, "Nothing was lost"), (true, "not known whether data was lost")] {
+        let (site, other) = with_other_directory()?;
+        let server = &site.nodes[0];
+        sleep(POLLS_TIME);
+        let sidecar = Pid::from_raw(site.sidecars[0].pid().cast_signed()).context("no process ID")?;
+        kill_process(sidecar, Signal::STOP)?;
+        if has_moved {
+            server.ask::<()>(&format!("CONFIG SET dir {}", other.display()))?;
+        }
+        // The new files are larger than the old ones, so their size raises no doubt.
+        for command in ["BGREWRITEAOF", &format!("SET later {}", "x".repeat(100_000))] {
+            server.ask::<()>(command)?;
+        }
+        server.crash()?;
+        kill_process(sidecar, Signal::CONT)?;
+        let said = site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+        ensure!(said.contains(result), "{said}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_failed_server_without_persistence_returns_empty_and_is_reported_as_lost() -> Result<()> {
     for hangs in [false, true] {
         let mut site = single("save \"\"\n")?;

@@ -73,17 +73,20 @@ impl DataFiles {
         newest
     }
 
-    /// Describes the files in `dir` that have the newest data.
+    /// Describes the files in `dir` that have the newest data. `last_part` is the append-only file that the server has last logged.
     ///
     /// # Errors
     /// The directory can't be read, so its files are unknown.
-    pub fn examine(&self, dir: &Path) -> Result<StoredData> {
+    pub fn examine(&self, dir: &Path, last_part: Option<&str>) -> Result<StoredData> {
         for directory in [dir.to_owned(), dir.join(&self.append_dir)] {
             if directory == dir || directory.exists() {
                 fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))?;
             }
         }
         if let Some(bytes) = self.log_bytes(dir) {
+            if last_part.is_some_and(|name| !dir.join(&self.append_dir).join(name).exists()) {
+                return Ok(StoredData::ReplacedLog);
+            }
             return Ok(StoredData::Log { age: age(self.appended_at(dir)), bytes });
         }
         let snapshot = dir.join(&self.snapshot);
@@ -258,13 +261,14 @@ mod tests {
     fn a_log_counts_only_if_the_server_would_load_it() {
         let dir = tempfile::tempdir().unwrap();
         let (dir, mut files) = (dir.path(), DataFiles::of(&Settings::new()));
-        assert_eq!(files.examine(dir).unwrap(), StoredData::Nothing);
+        assert_eq!(files.examine(dir, None).unwrap(), StoredData::Nothing);
         fs::write(dir.join("appendonly.aof"), "*1\r\n").unwrap();
         fs::write(dir.join("dump.rdb"), "REDIS0009").unwrap();
-        assert!(matches!(files.examine(dir).unwrap(), StoredData::Snapshot { position: None, .. }));
+        assert!(matches!(files.examine(dir, None).unwrap(), StoredData::Snapshot { position: None, .. }));
         files.appends = true;
-        assert!(matches!(files.examine(dir).unwrap(), StoredData::Log { .. }));
-        assert!(files.examine(&dir.join("missing")).is_err(), "unknown is not empty");
+        assert!(matches!(files.examine(dir, None).unwrap(), StoredData::Log { .. }));
+        assert_eq!(files.examine(dir, Some("appendonly.aof.2.incr.aof")).unwrap(), StoredData::ReplacedLog);
+        assert!(files.examine(&dir.join("missing"), None).is_err(), "unknown is not empty");
     }
 
     #[test]

@@ -10,7 +10,10 @@ impl Node<'_> {
     pub(super) async fn examine_files(&self) -> Result<()> {
         let record = self.record().await?;
         let (dir, data) = self.locate_data(&record)?;
-        self.reporter.stored_data(record.server()?.service.account.run(|| data.examine(&dir))?);
+        let server = record.server()?;
+        let log = left_log::recent_lines(server, record.left_log.as_ref())?;
+        let last_part = log.as_deref().and_then(health::last_aof_part);
+        self.reporter.stored_data(server.service.account.run(|| data.examine(&dir, last_part))?);
         Ok(())
     }
 

@@ -21,6 +21,7 @@ use segue_store::{
 use tokio::{net::lookup_host, task::spawn_blocking, time::sleep};
 
 use super::{
+    health,
     own_files::{self, OwnFiles},
     set,
 };
@@ -162,7 +163,11 @@ impl FailureControl for RedisDriver {
     }
 
     async fn examine_files(&self, clues: FileClues) -> Result<StoredData, DriverError> {
-        on_files(clues, DataFiles::examine).await
+        let settings = clues.settings.clone();
+        on_files(clues, move |data, dir| {
+            data.examine(dir, health::read_log(&settings).as_deref().and_then(health::last_aof_part))
+        })
+        .await
     }
 
     async fn keep_newer_files(&self, clues: FileClues) -> Result<Option<PathBuf>, DriverError> {
@@ -265,7 +270,7 @@ fn presence_after(error: &StoreError) -> Presence {
 
 async fn on_files<T: Send + 'static>(
     clues: FileClues,
-    work: fn(&DataFiles, &Path) -> anyhow::Result<T>,
+    work: impl FnOnce(&DataFiles, &Path) -> anyhow::Result<T> + Send + 'static,
 ) -> Result<T, DriverError> {
     let locate_and_work = move || {
         let OwnFiles { dir, data, .. } = OwnFiles::locate(&clues);

@@ -233,6 +233,16 @@ pub fn ends_without_aof(log: &str) -> bool {
         && !shutdown.contains("fsync() on the AOF")
 }
 
+/// Returns the name of the append-only file that the last process in the `log` has begun with its latest rewrite. Releases before
+/// 7.0 have no such files.
+pub fn last_aof_part(log: &str) -> Option<&str> {
+    let last_run = log.rsplit_once("Ready to accept connections").map_or(log, |(_, lines)| lines);
+    let (_, rest) = last_run.rsplit_once("Creating AOF incr file ")?;
+    let (name, _) = rest.lines().next()?.split_once(" on background rewrite")?;
+    // A log that has just been turned on gets its name later.
+    Some(name).filter(|name| !name.starts_with("temp-"))
+}
+
 fn pid_in(line: &str) -> Option<u64> {
     line.split_once(':')?.0.parse().ok()
 }
@@ -335,6 +345,17 @@ mod tests {
         {
             assert!(!ends_without_aof(&lines.concat()), "{lines:?}");
         }
+    }
+
+    #[test]
+    fn only_the_last_rewrite_of_the_last_process_names_its_part() {
+        let ready = "7:M 04 Jan 2027 10:00:00.000 * Ready to accept connections tcp\n";
+        let [second, third, temporary] = ["a.2.incr.aof", "a.3.incr.aof", "temp-a.incr"].map(|name| {
+            format!("7:M 04 Jan 2027 10:00:01.000 * Creating AOF incr file {name} on background rewrite\n")
+        });
+        assert_eq!(last_aof_part(&[ready, &second, &third].concat()), Some("a.3.incr.aof"));
+        assert_eq!(last_aof_part(&[ready, &second, &temporary].concat()), None);
+        assert_eq!(last_aof_part(&[&second, ready].concat()), None);
     }
 
     #[test]
