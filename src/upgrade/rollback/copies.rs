@@ -11,6 +11,8 @@ use super::repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Revival, Serve
 
 /// How far apart two times must be to show which copy is newer. This covers the interval of the polls and the replication lag.
 const TIME_MARGIN_MS: u64 = 5000;
+/// How long after one poll the next has begun, even on a busy host.
+const POLL_GAP_MAX_MS: u64 = 2000;
 /// No manager replaces a master sooner than this after its last sign of life.
 const FAILOVER_TIME_MIN_MS: u64 = 500;
 /// How long after that a server that was later seen as a replica may still have been appending its master's writes.
@@ -280,20 +282,25 @@ fn estimated_time_ms(copy: &DataCopy, is_of_master: bool) -> Option<u64> {
         CopySource::Log if is_of_master => TIME_MARGIN_MS,
         _ => 0,
     };
-    let at_ms = if was_saved_just_after_last_poll(copy) { None } else { copy.complete_until_ms };
+    let at_ms = if was_saved_before_link_was_missed(copy) { None } else { copy.complete_until_ms };
     at_ms.or(copy.written_at_ms).map(|at_ms| at_ms.saturating_add(lead_ms))
 }
 
-/// Returns whether a server was in sync at its last poll, and saved its snapshot soon afterwards. It was probably still in sync then.
-fn was_saved_just_after_last_poll(copy: &DataCopy) -> bool {
+/// Returns whether a server saved its snapshot soon after a poll had seen it in sync, and before any had seen it otherwise. It was
+/// probably still in sync then.
+fn was_saved_before_link_was_missed(copy: &DataCopy) -> bool {
     let (Some(in_sync_ms), Some(seen_ms), Some(saved_ms)) =
         (copy.complete_until_ms, copy.seen_at_ms, copy.written_at_ms)
     else {
         return false;
     };
-    copy.source == CopySource::Snapshot
-        && seen_ms.abs_diff(in_sync_ms) < CLOCK_JITTER_MS
-        && (seen_ms..=seen_ms.saturating_add(TIME_MARGIN_MS)).contains(&saved_ms)
+    let was_in_sync_at_last_poll = seen_ms.abs_diff(in_sync_ms) < CLOCK_JITTER_MS;
+    let latest_ms = if was_in_sync_at_last_poll {
+        seen_ms.saturating_add(TIME_MARGIN_MS)
+    } else {
+        seen_ms.min(in_sync_ms.saturating_add(POLL_GAP_MAX_MS))
+    };
+    copy.source == CopySource::Snapshot && saved_ms <= latest_ms
 }
 
 /// Describes the kept files of servers that have been emptied since, if they may be newer than the chosen copy. They had a master to

@@ -71,6 +71,10 @@ fn a_snapshot_from_just_after_the_last_poll_counts_with_its_own_time() {
     };
     let chosen = |replica| choice(&[saved("a", 98_800, 98_800, 98_100), replica])[..2].to_owned();
     assert_eq!(chosen(saved("b", 98_000, 98_000, 98_900)), "n2");
+    for in_sync_ms in [97_500, 98_000] {
+        assert_eq!(chosen(saved("b", in_sync_ms, 98_950, 98_900)), "n2", "it saved before its next poll");
+    }
+    assert_eq!(chosen(saved("b", 96_000, 99_500, 98_900)), "n1", "a poll in between saw it without its link");
     assert_eq!(chosen(saved("b", 96_000, 98_500, 98_900)), "n1", "it was seen without its link");
     assert_eq!(chosen(saved("b", 98_000, 98_000, 110_000)), "n1", "its link is unknown for too long");
 }
