@@ -19,18 +19,21 @@ use segue_base::{
 };
 use segue_config::StoreAddress;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     Metrics,
-    messages::{BODY_BYTES_MAX, DIAL_TIME_MAX, HANDSHAKE_TIME_MAX, MESH_HEADER, NODE_HEADER},
+    messages::{BODY_BYTES_MAX, DIAL_TIME_MAX, HANDSHAKE_TIME_MAX, IDLE_TIME_MAX, MESH_HEADER, NODE_HEADER},
     types::Id,
 };
 
 /// Maximum number of idle connections per member. Log entries, heartbeats and proposals are sent concurrently, each on its own
 /// connection. Additional connections are opened only under load and are closed after one request.
 pub const IDLE_MAX: usize = 4;
+/// How long an idle connection may be used again. A request that crossed the member's own timeout could not be repeated, because
+/// it might have arrived.
+const REUSE_TIME_MAX: Duration = Duration::from_secs(IDLE_TIME_MAX.as_secs() / 2);
 /// Maximum length of a refusal reason, enough for one sentence. The text comes from the remote member and is only used for
 /// logging.
 const REASON_BYTES_MAX: usize = 256;
@@ -73,7 +76,8 @@ pub struct Client {
 
 struct Member {
     address: StoreAddress,
-    idle: Mutex<Vec<Connection>>,
+    /// Each has the time of its last response.
+    idle: Mutex<Vec<(Connection, Instant)>>,
 }
 
 impl Client {
@@ -212,20 +216,41 @@ impl Client {
 }
 
 impl Member {
-    fn idle(&self) -> parking_lot::MutexGuard<'_, Vec<Connection>> {
+    fn idle(&self) -> parking_lot::MutexGuard<'_, Vec<(Connection, Instant)>> {
         self.idle.lock()
     }
 
     fn take(&self) -> Option<Connection> {
         let mut idle = self.idle();
-        idle.retain(|connection| !connection.is_closed());
-        idle.pop()
+        idle.retain(|(connection, since)| !connection.is_closed() && since.elapsed() < REUSE_TIME_MAX);
+        idle.pop().map(|(connection, _)| connection)
     }
 
     fn release(&self, connection: Connection) {
         let mut idle = self.idle();
         if idle.len() < IDLE_MAX {
-            idle.push(connection);
+            idle.push((connection, Instant::now()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{io::duplex, time::advance};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_is_dropped_long_before_its_member_would_close_it() {
+        let member = Member { address: "127.0.0.1:1".parse().unwrap(), idle: Mutex::default() };
+        for (idle_for, is_reused) in
+            [(REUSE_TIME_MAX - Duration::from_millis(1), true), (REUSE_TIME_MAX, false)]
+        {
+            let (stream, _other_end) = duplex(1);
+            let (connection, _driver) = http::connect(stream).await.unwrap();
+            member.release(connection);
+            advance(idle_for).await;
+            assert_eq!(member.take().is_some(), is_reused, "{idle_for:?}");
         }
     }
 }
