@@ -89,7 +89,10 @@ pub fn exceptions(result: &DataResult) -> Vec<String> {
     let DataResult { restarted_on_log, unconfirmed_starts, .. } = result;
     let mut exceptions = Vec::new();
     if !restarted_on_log.is_empty() {
-        exceptions.push(format!("any that {} had not yet logged before failing", names(restarted_on_log)));
+        exceptions.push(format!(
+            "any that {} had not yet logged in its configured directory before failing",
+            names(restarted_on_log)
+        ));
     }
     if !unconfirmed_starts.is_empty() {
         let masters = names(unconfirmed_starts);

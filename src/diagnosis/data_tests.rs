@@ -44,7 +44,9 @@ fn a_result_without_a_loss_says_which_writes_it_covers() {
     repairs.restarted_on_log.insert("n1".into());
     assert_eq!(
         last_line(&repairs),
-        format!("{covered}, except any that n1 had not yet logged before failing.")
+        format!(
+            "{covered}, except any that n1 had not yet logged in its configured directory before failing."
+        )
     );
     assert!(last_line(&Repairs::default()).contains("covers only Segue's own steps"));
 }

@@ -200,8 +200,10 @@ pub enum StoredData {
         age: Duration,
         bytes: u64,
     },
-    /// A log that the server has replaced with one in another place.
-    ReplacedLog,
+    /// A log that the server has continued in another place, with a file of this name.
+    ReplacedLog {
+        part: String,
+    },
     /// `position` is the replication ID and the offset, if the snapshot records them.
     Snapshot {
         age: Duration,

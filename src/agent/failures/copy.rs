@@ -136,7 +136,7 @@ impl Round<'_> {
             Ok(StoredData::Log { bytes, .. }) if bytes < known.log_bytes => {
                 DataCopy { source: CopySource::Log, ..base }
             }
-            Ok(StoredData::ReplacedLog) => DataCopy { source: CopySource::Log, ..base },
+            Ok(StoredData::ReplacedLog { .. }) => DataCopy { source: CopySource::Log, ..base },
             Ok(StoredData::Log { age, bytes }) => {
                 let written_at_ms = Some(self.ms_before(age));
                 let complete_until_ms =

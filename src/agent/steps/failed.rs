@@ -17,7 +17,7 @@ use segue_upgrade::{
     rollback::{
         outages::ServerReport,
         queries::RepairQueries,
-        repairs::{CopySource, DataCopy, Revival, ServerOutage},
+        repairs::{ChosenCopy, CopySource, DataCopy, Revival, ServerOutage},
         revival::RevivalPart,
     },
     steps::{Step, Timestamp},
@@ -128,7 +128,7 @@ impl StepContext<'_> {
             Ok(StoredData::Nothing) => chosen.copy.source != CopySource::Nothing,
             Ok(StoredData::Snapshot { position, .. }) => offset(&position) < offset(&chosen.copy.position),
             // The conversion reads the files, and the count after the start shows what is missing.
-            Ok(StoredData::Log { .. } | StoredData::ReplacedLog) | Err(_) => false,
+            Ok(StoredData::Log { .. } | StoredData::ReplacedLog { .. }) | Err(_) => false,
         };
         if !has_lost_data {
             self.record_least_keys(&chosen.copy);
@@ -137,17 +137,31 @@ impl StepContext<'_> {
         Err(self.withdraw_choice(revival, "the server's files no longer have the chosen copy").await)
     }
 
-    /// Checks that a server which was chosen without any data still has none. The operator may have brought its files back.
-    pub(super) async fn check_empty_choice(&self) -> Result<(), StepError> {
-        let is_empty = |revival: &&Revival| {
-            self.is_chosen()
-                && revival.chosen.as_ref().is_some_and(|chosen| chosen.copy.source == CopySource::Nothing)
-        };
-        let revival = self.transaction.revival_of(&self.node.name).filter(is_empty);
+    /// Examines the chosen files again if there were none, or if they were in doubt. The operator may have found the right ones.
+    pub(super) async fn check_doubtful_choice(&self) -> Result<(), StepError> {
+        let revival = self.transaction.revival_of(&self.node.name).filter(|_| self.is_chosen());
         let Some((revival, upkeep)) = revival.zip(self.node.upkeep()) else { return Ok(()) };
+        let Some(ChosenCopy { copy, .. }) = &revival.chosen else { return Ok(()) };
+        let was_empty = copy.source == CopySource::Nothing;
+        let was_undated = copy.source == CopySource::Log && copy.written_at_ms.is_none();
+        if !was_empty && !was_undated {
+            return Ok(());
+        }
+        let waiver = CauseCode::DATA_MISSING;
         match files::examine(self.node, upkeep, &self.transaction, self.old_store()).await {
             Ok(StoredData::Nothing) | Err(_) => Ok(()),
-            Ok(_) => Err(self.withdraw_choice(revival, "the server has data files after all").await),
+            Ok(_) if was_empty => {
+                Err(self.withdraw_choice(revival, "the server has data files after all").await)
+            }
+            Ok(StoredData::ReplacedLog { part }) if !self.transaction.waives(waiver.clone()) => {
+                let why = format!(
+                    "the server has logged its last writes to {part}, which its directory lacks, so its dir was probably changed: \
+                     find that file, put the right dir into the server's config, and run segue upgrade resume; or accept the loss with \
+                     segue upgrade waive {waiver}"
+                );
+                Err(StepError::fails(waiver, why))
+            }
+            Ok(_) => Ok(()),
         }
     }
 

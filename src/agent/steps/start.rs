@@ -38,7 +38,7 @@ impl StepContext<'_> {
             if self.driver.status().await.is_ok() {
                 return Err(StepError::Failed(Cause::RunsAgain(self.node.name.clone())));
             }
-            self.check_empty_choice().await?;
+            self.check_doubtful_choice().await?;
             self.observe_other_copy(run).await?;
             self.align_before_conversion(run).await;
         }

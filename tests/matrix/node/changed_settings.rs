@@ -273,6 +273,8 @@ fn the_operator_chooses_between_two_logs_if_the_server_was_not_seen_with_the_lat
         let sidecar = Pid::from_raw(site.sidecars[0].pid().cast_signed()).context("no process ID")?;
         kill_process(sidecar, Signal::STOP)?;
         if has_moved {
+            // The rewrite would show in the server's log.
+            server.ask::<()>("CONFIG SET loglevel warning")?;
             server.ask::<()>("DEL deleted")?;
             server.ask::<()>(&format!("CONFIG SET dir {}", other.display()))?;
             server.ask::<()>("BGREWRITEAOF")?;
@@ -299,7 +301,7 @@ fn the_operator_chooses_between_two_logs_if_the_server_was_not_seen_with_the_lat
 }
 
 #[test]
-fn a_log_counts_as_complete_after_an_unseen_rewrite_only_if_that_was_in_its_directory() -> Result<()> {
+fn an_unseen_rewrite_pauses_the_rollback_only_if_it_was_in_another_directory() -> Result<()> {
     for (has_moved, result) in [(false, "Nothing was lost"), (true, "not known whether data was lost")] {
         let (site, other) = with_other_directory()?;
         let server = &site.nodes[0];
@@ -313,11 +315,43 @@ fn a_log_counts_as_complete_after_an_unseen_rewrite_only_if_that_was_in_its_dire
         for command in ["BGREWRITEAOF", &format!("SET later {}", "x".repeat(100_000))] {
             server.ask::<()>(command)?;
         }
+        let has_rewritten = || Ok((server.info()?.get("aof_rewrite_in_progress") == Some("0")).then_some(()));
+        wait_for(SYNC_TIME_MAX, has_rewritten)?.context("the rewrite doesn't end")?;
         server.crash()?;
         kill_process(sidecar, Signal::CONT)?;
-        let said = site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+        let mut said = site.segue(0, "upgrade rollback --wait --timeout 3m");
+        if has_moved {
+            assert_fails_with(said, &["incr.aof, which its directory lacks"])?;
+            server.configure(&format!("dir {}\n", other.display()))?;
+            said = site.segue(0, "upgrade resume --wait --timeout 3m");
+        }
+        let said = said?;
         ensure!(said.contains(result), "{said}");
+        assert_eq!(server.ask::<usize>("STRLEN later")?, 100_000, "{has_moved}");
     }
+    Ok(())
+}
+
+#[test]
+fn a_log_that_an_interrupted_rewrite_has_split_between_two_directories_can_be_joined() -> Result<()> {
+    let (site, other) = with_other_directory()?;
+    let server = &site.nodes[0];
+    server.ask::<()>("SET earlier 1")?;
+    server.ask::<()>(&format!("CONFIG SET rdb-key-save-delay 5000000 dir {}", other.display()))?;
+    ["BGREWRITEAOF", "SET later 1"].iter().try_for_each(|command| server.ask::<()>(command))?;
+    server.crash()?;
+    server.configure(&format!("dir {}\n", other.display()))?;
+    assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 3m"), &["base.rdb"])?;
+
+    for part in fs::read_dir(server.dir.join(LOG_DIRECTORY))? {
+        let part = part?;
+        let copy = other.join(LOG_DIRECTORY).join(part.file_name());
+        if !copy.exists() {
+            fs::copy(part.path(), copy)?;
+        }
+    }
+    site.segue(0, "upgrade resume --wait --timeout 3m")?;
+    assert_eq!(server.ask::<u8>("EXISTS earlier later")?, 2);
     Ok(())
 }
 

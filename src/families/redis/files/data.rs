@@ -130,6 +130,11 @@ impl DataFiles {
         parts.chain(dir.join(&self.append_file).exists().then(|| self.append_file.clone())).collect()
     }
 
+    /// Returns whether the append-only files have a part of this name, or had one before they were converted.
+    pub(super) fn has_part(&self, dir: &Path, name: &str) -> bool {
+        [dir, &dir.join(ASIDE)].iter().any(|dir| dir.join(&self.append_dir).join(name).exists())
+    }
+
     /// Returns whether there is a snapshot or an append-only file.
     pub(crate) fn exist(&self, dir: &Path) -> bool {
         dir.join(&self.snapshot).exists() || !self.append_only(dir).is_empty()

@@ -29,7 +29,7 @@ impl<'a> FileEvidence<'a> {
 
 impl DataFiles {
     pub(crate) fn relocation(&self, old: &Path, new: &Path, evidence: &FileEvidence<'_>) -> Relocation {
-        let was_seen_there = evidence.polled_dir() == Some(new);
+        let was_seen_there = evidence.polled_dir() == Some(new) || self.has_continued_in(new, old, evidence);
         let [old, new] = [old, new].map(|dir| self.contents(dir, evidence));
         if new.written_at.is_none() || new.written_at < old.written_at {
             Relocation::Pending
@@ -38,6 +38,11 @@ impl DataFiles {
         } else {
             Relocation::Unproven
         }
+    }
+
+    /// Returns whether the server has begun its last append-only file in the `new` directory, and not in the `old` one.
+    pub(crate) fn has_continued_in(&self, new: &Path, old: &Path, evidence: &FileEvidence<'_>) -> bool {
+        evidence.last_part.is_some_and(|part| self.has_part(new, part) && !self.has_part(old, part))
     }
 
     /// Returns the directory in which the sidecar last saw the server, if that has later data than the `saved` one.

@@ -23,6 +23,8 @@ pub(crate) struct FileEvidence<'a> {
     pub polled: &'a PolledFiles,
     /// Whether the server has logged a last shutdown with `appendonly no`.
     pub has_exited_without_log: bool,
+    /// The append-only file that it has logged as the last one that it has begun.
+    pub last_part: Option<&'a str>,
 }
 
 /// What is known about a failed server's `appendonly`, apart from its files.
@@ -84,8 +86,8 @@ impl DataFiles {
             }
         }
         if let Some(bytes) = self.log_bytes(dir) {
-            if last_part.is_some_and(|name| !dir.join(&self.append_dir).join(name).exists()) {
-                return Ok(StoredData::ReplacedLog);
+            if let Some(part) = last_part.filter(|part| !self.has_part(dir, part)) {
+                return Ok(StoredData::ReplacedLog { part: part.to_owned() });
             }
             return Ok(StoredData::Log { age: age(self.appended_at(dir)), bytes });
         }
@@ -168,7 +170,14 @@ fn age(time: SystemTime) -> Duration {
 #[cfg(test)]
 impl<'a> FileEvidence<'a> {
     pub(super) const fn only(polled: &'a PolledFiles) -> Self {
-        Self { config: None, configured_name: None, recorded_at: None, polled, has_exited_without_log: false }
+        Self {
+            config: None,
+            configured_name: None,
+            recorded_at: None,
+            polled,
+            has_exited_without_log: false,
+            last_part: None,
+        }
     }
 }
 
@@ -267,7 +276,8 @@ mod tests {
         assert!(matches!(files.examine(dir, None).unwrap(), StoredData::Snapshot { position: None, .. }));
         files.appends = true;
         assert!(matches!(files.examine(dir, None).unwrap(), StoredData::Log { .. }));
-        assert_eq!(files.examine(dir, Some("appendonly.aof.2.incr.aof")).unwrap(), StoredData::ReplacedLog);
+        let part = "appendonly.aof.2.incr.aof".to_owned();
+        assert_eq!(files.examine(dir, Some(&part)).unwrap(), StoredData::ReplacedLog { part });
         assert!(files.examine(&dir.join("missing"), None).is_err(), "unknown is not empty");
     }
 

@@ -8,12 +8,7 @@ use crate::upkeep::health;
 
 impl Node<'_> {
     pub(super) async fn examine_files(&self) -> Result<()> {
-        let record = self.record().await?;
-        let (dir, data) = self.locate_data(&record)?;
-        let server = record.server()?;
-        let log = left_log::recent_lines(server, record.left_log.as_ref())?;
-        let last_part = log.as_deref().and_then(health::last_aof_part);
-        self.reporter.stored_data(server.service.account.run(|| data.examine(&dir, last_part))?);
+        self.reporter.stored_data(self.examine_data(&self.record().await?)?);
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
+use segue_store::failure::StoredData;
 
 use super::{Node, record::Record, server::Server, unit_options::UnitOptions};
 use crate::files::{DataFiles, directories::Relocation};
@@ -17,6 +18,7 @@ struct Location {
     unsaved: Option<PathBuf>,
     /// The files in the last of these.
     data: DataFiles,
+    last_part: Option<String>,
 }
 
 impl Node<'_> {
@@ -24,6 +26,12 @@ impl Node<'_> {
     pub(super) fn locate_data(&self, record: &Record) -> Result<(PathBuf, DataFiles)> {
         let Location { saved, unsaved, data, .. } = self.locate(record)?;
         Ok((unsaved.unwrap_or(saved), data))
+    }
+
+    /// Describes the files of [`Self::locate_data`].
+    pub(super) fn examine_data(&self, record: &Record) -> Result<StoredData> {
+        let Location { saved, unsaved, data, last_part, .. } = self.locate(record)?;
+        record.server()?.service.account.run(|| data.examine(&unsaved.unwrap_or(saved), last_part.as_deref()))
     }
 
     /// Records the directory with the newest data, so that the next steps work on that.
@@ -78,7 +86,14 @@ impl Node<'_> {
                 .unwrap_or_else(|| recorded.clone());
             let unsaved = record.data.unsaved_dir(&saved, evidence).map(Path::to_owned);
             let data = record.data.newest(unsaved.as_ref().unwrap_or(&saved), evidence);
-            Location { saved, is_unproven: relocation == Some(Relocation::Unproven), unsaved, data }
+            let last_part = evidence.last_part.map(str::to_owned);
+            Location {
+                saved,
+                is_unproven: relocation == Some(Relocation::Unproven),
+                unsaved,
+                data,
+                last_part,
+            }
         })
     }
 }

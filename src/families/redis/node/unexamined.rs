@@ -47,7 +47,8 @@ impl Node<'_> {
             config: config.as_ref(),
             recorded_at: examined.map(|examined| examined.at),
             polled: &self.request.polled,
-            has_exited_without_log: logged.is_some_and(|lines| health::ends_without_aof(&lines)),
+            has_exited_without_log: logged.as_deref().is_some_and(health::ends_without_aof),
+            last_part: logged.as_deref().and_then(health::last_aof_part),
         };
         server.service.account.run(|| Ok(judge(&evidence)))
     }

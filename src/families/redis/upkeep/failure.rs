@@ -21,14 +21,13 @@ use segue_store::{
 use tokio::{net::lookup_host, task::spawn_blocking, time::sleep};
 
 use super::{
-    health,
     own_files::{self, OwnFiles},
     set,
 };
 use crate::{
     RedisDriver,
     connection::{Connection, StoreError, pool, reply::ReplyKind},
-    files::{DataFiles, role_file, vital},
+    files::{role_file, vital},
     info::Info,
     server::effective::{config_command, read_settings},
 };
@@ -163,15 +162,11 @@ impl FailureControl for RedisDriver {
     }
 
     async fn examine_files(&self, clues: FileClues) -> Result<StoredData, DriverError> {
-        let settings = clues.settings.clone();
-        on_files(clues, move |data, dir| {
-            data.examine(dir, health::read_log(&settings).as_deref().and_then(health::last_aof_part))
-        })
-        .await
+        on_files(clues, |files, dir| files.data.examine(dir, files.last_part.as_deref())).await
     }
 
     async fn keep_newer_files(&self, clues: FileClues) -> Result<Option<PathBuf>, DriverError> {
-        on_files(clues, DataFiles::keep).await
+        on_files(clues, |files, dir| files.data.keep(dir)).await
     }
 
     async fn save(&self) -> Result<(), DriverError> {
@@ -270,11 +265,11 @@ fn presence_after(error: &StoreError) -> Presence {
 
 async fn on_files<T: Send + 'static>(
     clues: FileClues,
-    work: impl FnOnce(&DataFiles, &Path) -> anyhow::Result<T> + Send + 'static,
+    work: fn(&OwnFiles, &Path) -> anyhow::Result<T>,
 ) -> Result<T, DriverError> {
     let locate_and_work = move || {
-        let OwnFiles { dir, data, .. } = OwnFiles::locate(&clues);
-        work(&data, &dir.context("the server's directory is unknown")?)
+        let files = OwnFiles::locate(&clues);
+        work(&files, files.dir.as_deref().context("the server's directory is unknown")?)
     };
     let done = async { spawn_blocking(locate_and_work).await? };
     done.await.map_err(|why| DriverError::Failed(format!("{why:#}")))

@@ -17,6 +17,8 @@ pub struct OwnFiles {
     pub dir: Option<PathBuf>,
     /// The files with the newest data.
     pub data: DataFiles,
+    /// See [`FileEvidence::last_part`].
+    pub last_part: Option<String>,
 }
 
 impl OwnFiles {
@@ -37,27 +39,33 @@ impl OwnFiles {
             }
             (None, _) => None,
         };
+        let logged = health::read_log(settings);
+        let last_part = logged.as_deref().and_then(health::last_aof_part);
         if let Some(dir) = &mut dir {
             let evidence = FileEvidence {
                 config: config.as_ref().ok(),
                 configured_name: None,
                 recorded_at: *recorded_at,
                 polled,
-                has_exited_without_log: health::read_log(settings)
-                    .is_some_and(|log| health::ends_without_aof(&log)),
+                has_exited_without_log: logged.as_deref().is_some_and(health::ends_without_aof),
+                last_part,
             };
+            let configured = evidence.config.and_then(vital::configured_dir);
+            if let Some(configured) = configured.filter(|new| data.has_continued_in(new, dir, &evidence)) {
+                *dir = configured;
+            }
             if let Some(unsaved) = data.unsaved_dir(dir, &evidence) {
                 *dir = unsaved.to_owned();
             }
             data = data.newest(dir, &evidence);
         }
-        Self { config, dir, data }
+        Self { config, dir, data, last_part: last_part.map(str::to_owned) }
     }
 }
 
 /// See [`FailureControl::align_config`](segue_store::failure::FailureControl::align_config).
 pub fn align(mode: AlignMode, clues: &FileClues, limit: Option<&MemoryLimit>) -> Alignment {
-    let OwnFiles { config, dir, data } = OwnFiles::locate(clues);
+    let OwnFiles { config, dir, data, .. } = OwnFiles::locate(clues);
     let newest = match mode {
         AlignMode::Edit { newest } if dir.is_some() => newest,
         _ => None,
