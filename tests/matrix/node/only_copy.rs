@@ -12,6 +12,8 @@ const WRITES_PER_S: u32 = 400;
 /// The number of writes that must be acknowledged before and after each restart.
 const WRITES_PER_PHASE: u64 = 40;
 
+/// More than one pause of an old server, and less than two.
+const ONE_PAUSE_S: u32 = 5;
 const NO_PERSISTENCE: &str = "save \"\"\n";
 const SAVE_POINTS: &str = "save 3600 1\n";
 const LOG: &str = "appendonly yes\nsave \"\"\n";
@@ -28,8 +30,10 @@ enum Stop {
     SlowlyKilling,
     /// A hook that kills its sidecar, and then takes longer than one pause before it kills the server.
     Orphaned,
-    /// A hook that connects to the server, and shuts it down without a save.
+    /// A hook that sends the server several commands, the last of which shuts it down without a save.
     Connecting,
+    /// A hook that makes the next save fail, and kills the server after that.
+    BreakingTheDisk,
     /// A hook that fails without stopping the server.
     Failing,
 }
@@ -58,9 +62,12 @@ impl Case {
         let mut site = site(&[self.old, NEW], 1, &format!("{}{renames}", self.persistence))?;
         site.start(self.old, &[])?;
         let cli = Store::want(NEW)?.cli.context("no redis-cli")?;
-        let connecting = format!("timeout 8 {} -p {} shutdown nosave", cli.display(), site.nodes[0].port);
+        let cli = format!("timeout {ONE_PAUSE_S} {} -p {}", cli.display(), site.nodes[0].port);
+        let connecting = format!("{cli} ping && {cli} ping && {cli} shutdown nosave");
+        let unsavable = format!("rm $0/dump.rdb; mkdir $0/dump.rdb; sleep {ONE_PAUSE_S}; kill -9 $pid");
         let script = match self.stop {
             Stop::Connecting => Some(&*connecting),
+            Stop::BreakingTheDisk => Some(&*unsavable),
             Stop::BuiltIn => None,
             Stop::Patient => Some("kill $pid; while grep -qs . /proc/$pid/cmdline; do sleep 0.02; done"),
             Stop::Killing => Some("kill -9 $pid; true"),
@@ -161,10 +168,21 @@ fn the_pause_outlasts_a_slow_hook() -> Result<()> {
 }
 
 #[test]
-fn the_pause_admits_a_hook_that_connects_to_the_server() -> Result<()> {
+fn each_command_of_a_hook_waits_for_only_one_pause() -> Result<()> {
     run_all(
         [NO_PERSISTENCE, LOG].map(|persistence| Case::new("redis-6.0", persistence, &[], Stop::Connecting)),
     )
+}
+
+#[test]
+fn an_old_server_without_a_blocking_command_is_still_paused() -> Result<()> {
+    run_all([Case::new("redis-6.0", NO_PERSISTENCE, &["XREAD"], Stop::SlowlyKilling)])
+}
+
+#[test]
+fn a_save_that_fails_during_the_hook_withdraws_the_proof() -> Result<()> {
+    let site = Case::new("redis-6.0", NO_PERSISTENCE, &[], Stop::BreakingTheDisk).start(&[])?;
+    assert_fails_with(site.upgrade("start --to redis-8.0"), &["stopped before it had saved again"])
 }
 
 #[test]

@@ -14,6 +14,7 @@
 pub mod arrival;
 pub mod kept;
 mod pause;
+mod tandem;
 
 use std::{io::ErrorKind, time::Duration};
 

@@ -5,8 +5,8 @@
 //! the next is always queued behind it. When a pause expires, the server runs every waiting command before it sends any reply, so
 //! that next transaction saves whatever has slipped in before it is acknowledged.
 //!
-//! The stop itself may be among those commands, as with `redis-cli shutdown` in a hook or in `ExecStop=`. The server runs them in the
-//! order of their connections, so that pause is short, and each renewal comes from a new connection.
+//! The stop itself may be among those commands, as with `redis-cli shutdown` in a hook or in `ExecStop=`. That pause is therefore
+//! short, and a [`Tandem`] has the renewal run last.
 
 use std::{pin::pin, sync::OnceLock, time::Duration};
 
@@ -15,7 +15,7 @@ use redis::{Cmd, Pipeline};
 use segue_store::{driver::ConnectOptions, upkeep::KeyCount};
 use tokio::time::{Instant, sleep};
 
-use super::{arrival, is_down};
+use super::{arrival, is_down, tandem::Tandem};
 use crate::{
     connection::{Connection, StoreError, reply::ReplyKind},
     info::Info,
@@ -42,7 +42,9 @@ pub enum Unproven {
         "the server was not stopped, because it can't write its data files: correct the cause in its log"
     )]
     Unsaved,
-    #[error("somebody lifted the pause of writes, and the server was stopped before it had saved again")]
+    #[error(
+        "somebody lifted the pause of writes or a save failed, and the server was stopped before it had saved again"
+    )]
     Lifted,
     #[error("the server is still running {} s after it was told to stop", EXIT_TIME_MAX.as_secs())]
     StillRuns,
@@ -120,10 +122,16 @@ impl Pause {
         let mut server = Connection::open(options).await?;
         let info = await_idle(&mut server).await?;
         let run_id = info.get("run_id").map(str::to_owned);
+        let tandem = if self.is_partial {
+            None
+        } else {
+            Tandem::open(options, &self.client, self.full_renewal()).await
+        };
         let mut paused = Paused {
             pause: self,
             options,
             server,
+            tandem,
             run_id,
             files: Files::Behind,
             lasts_until: Instant::now(),
@@ -136,6 +144,17 @@ impl Pause {
             return Err(why);
         }
         Ok(paused)
+    }
+
+    /// Returns the transaction that saves, if that is needed, and pauses all clients.
+    fn full_renewal(&self) -> Pipeline {
+        let mut renewal = redis::pipe();
+        renewal.atomic();
+        if let Some(save) = &self.save {
+            renewal.cmd(&save.foreground).ignore();
+        }
+        renewal.cmd(&self.client).arg("PAUSE").arg(millis(FULL_PAUSE_TIME)).ignore();
+        renewal
     }
 }
 
@@ -155,6 +174,8 @@ pub struct Paused<'a> {
     pause: &'a Pause,
     options: &'a ConnectOptions,
     server: Connection,
+    /// Without one, `server` renews a pause of all clients, and a hook's commands may wait for several of them.
+    tandem: Option<Tandem>,
     run_id: Option<String>,
     files: Files,
     /// The earliest time at which a pause of writes may expire.
@@ -324,13 +345,7 @@ impl Paused<'_> {
 
     /// Returns only when the previous pause has expired, if there is one.
     async fn renew_full_pause(&mut self) -> Result<(), Unproven> {
-        let mut renewal = redis::pipe();
-        renewal.atomic();
-        if let Some(save) = &self.pause.save {
-            renewal.cmd(&save.foreground).ignore();
-        }
-        renewal.cmd(&self.pause.client).arg("PAUSE").arg(millis(FULL_PAUSE_TIME)).ignore();
-        let info = match self.renew_last(renewal).await {
+        let info = match self.queue_full_renewal().await {
             Err(Unproven::Refused(StoreError::Redis(error))) if error.code().is_some() => {
                 // The writes that have slipped in are acknowledged, but not saved.
                 self.files = Files::Behind;
@@ -348,29 +363,18 @@ impl Paused<'_> {
         Ok(())
     }
 
-    /// Queues a renewal behind the commands of all other clients, if the server is paused and admits another connection.
-    async fn renew_last(&mut self, renewal: Pipeline) -> Result<Info, Unproven> {
-        if self.files == Files::Complete
-            && let Ok(mut server) =
-                Connection::open(&ConnectOptions { credentials: None, ..self.options.clone() }).await
-        {
-            // Waiting for the reply to the login would leave a gap after the pause.
-            let mut commands = redis::pipe();
-            if let Some(login) = &self.options.credentials {
-                commands.cmd("AUTH").arg(&login.username).arg(login.password.reveal()).ignore();
-            }
-            commands.cmd("MULTI").ignore();
-            for command in renewal.cmd_iter() {
-                commands.add_command(command.clone()).ignore();
-            }
-            commands.cmd("INFO").ignore().cmd("EXEC");
-            let answer: Result<(Vec<String>,), _> = server.ask_all_within(&commands, Duration::MAX).await;
-            if let Some(info) = answer.ok().and_then(|(mut replies,)| replies.pop()) {
-                self.server = server;
-                return self.check_log(info.into());
+    async fn queue_full_renewal(&mut self) -> Result<Info, Unproven> {
+        if let Some(tandem) = self.tandem.take() {
+            match tandem.renew().await {
+                Ok((tandem, info)) => {
+                    self.tandem = Some(tandem);
+                    return self.check_log(info);
+                }
+                Err(error) if error.reply().is_some() => return Err(error.into()),
+                Err(_disconnected) => {}
             }
         }
-        self.info_after(renewal).await
+        self.info_after(self.pause.full_renewal()).await
     }
 
     /// There is no timeout, because a server doesn't answer while it saves in the foreground.
