@@ -32,7 +32,7 @@ enum Stop {
     Orphaned,
     /// A hook that sends the server several commands, the last of which shuts it down without a save.
     Connecting,
-    /// A hook that makes the next save fail, and kills the server after that.
+    /// A hook that makes saves fail, sends the server several commands, and then kills it.
     BreakingTheDisk,
     /// A hook that fails without stopping the server.
     Failing,
@@ -64,7 +64,9 @@ impl Case {
         let cli = Store::want(NEW)?.cli.context("no redis-cli")?;
         let cli = format!("timeout {ONE_PAUSE_S} {} -p {}", cli.display(), site.nodes[0].port);
         let connecting = format!("{cli} ping && {cli} ping && {cli} shutdown nosave");
-        let unsavable = format!("rm $0/dump.rdb; mkdir $0/dump.rdb; sleep {ONE_PAUSE_S}; kill -9 $pid");
+        let unsavable = format!(
+            "rm $0/dump.rdb; mkdir $0/dump.rdb; {cli} ping && {cli} ping && {cli} ping && kill -9 $pid"
+        );
         let script = match self.stop {
             Stop::Connecting => Some(&*connecting),
             Stop::BreakingTheDisk => Some(&*unsavable),

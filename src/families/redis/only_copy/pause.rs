@@ -43,7 +43,7 @@ pub enum Unproven {
     )]
     Unsaved,
     #[error(
-        "somebody lifted the pause of writes or a save failed, and the server was stopped before it had saved again"
+        "the pause of writes was interrupted or a save failed, and the server was stopped before it had saved again"
     )]
     Lifted,
     #[error("the server is still running {} s after it was told to stop", EXIT_TIME_MAX.as_secs())]
@@ -257,7 +257,8 @@ impl Paused<'_> {
     /// Returns false if the server still answers long after `stopped_at`. It doesn't answer during a final save of its own.
     async fn keep_until_exit(&mut self, stopped_at: &OnceLock<Instant>) -> bool {
         loop {
-            if self.renew().await.is_err() && self.has_exited().await {
+            // A tandem survives only the errors that the server has replied with.
+            if self.renew().await.is_err() && self.tandem.is_none() && self.has_exited().await {
                 return true;
             }
             if stopped_at.get().is_some_and(|at| at.elapsed() > EXIT_TIME_MAX) {
@@ -275,7 +276,12 @@ impl Paused<'_> {
         };
         let Ok(info) = server.info().await else { return false };
         self.server = server;
-        info.get("run_id") != self.run_id.as_deref()
+        let has_exited = info.get("run_id") != self.run_id.as_deref();
+        if !has_exited && !self.pause.is_partial {
+            // It has answered, so the pause has expired without a renewal.
+            self.files = Files::Behind;
+        }
+        has_exited
     }
 
     async fn renew(&mut self) -> Result<(), Unproven> {
@@ -366,9 +372,9 @@ impl Paused<'_> {
     async fn queue_full_renewal(&mut self) -> Result<Info, Unproven> {
         if let Some(tandem) = self.tandem.take() {
             match tandem.renew().await {
-                Ok((tandem, info)) => {
+                Ok((tandem, renewal)) => {
                     self.tandem = Some(tandem);
-                    return self.check_log(info);
+                    return self.check_log(renewal?);
                 }
                 Err(error) if error.reply().is_some() => return Err(error.into()),
                 Err(_disconnected) => {}

@@ -44,7 +44,9 @@ struct Client {
     other_id: u64,
 }
 
-type QueuedRenewal = BoxFuture<'static, Result<(Client, Info), StoreError>>;
+type QueuedRenewal = BoxFuture<'static, Result<(Client, Renewal), StoreError>>;
+/// The server's state when a pause has begun, or why the save before that has failed.
+type Renewal = Result<Info, StoreError>;
 
 impl Tandem {
     /// Needs a server that isn't paused yet. Returns `None` if it doesn't allow these connections or their commands.
@@ -71,13 +73,13 @@ impl Tandem {
     }
 
     /// Returns when the previous pause, if any, has expired and the next has begun.
-    pub(super) async fn renew(self) -> Result<(Self, Info), StoreError> {
+    pub(super) async fn renew(self) -> Result<(Self, Renewal), StoreError> {
         let Self { commands, idle, blocked } = self;
         let unblock = commands.unblocking_command(idle.other_id);
         // The new renewal ends first only if its connection fails.
         let (renewed, blocked) = select(blocked, commands.queue(idle, unblock)).await.into_inner();
-        let (idle, info) = renewed?;
-        Ok((Self { commands, idle, blocked }, info))
+        let (idle, renewal) = renewed?;
+        Ok((Self { commands, idle, blocked }, renewal))
     }
 }
 
@@ -107,19 +109,24 @@ impl Commands {
         for command in before.into_iter().chain(self.renewal.cmd_iter().cloned()) {
             commands.add_command(command).ignore();
         }
-        commands.cmd("INFO").ignore().cmd("EXEC");
+        commands.cmd("INFO").ignore().cmd("EXEC").ignore_errors();
         async move {
             let answer = client.connection.ask_all_within(&commands, Duration::MAX).await;
             let (replies,): (Vec<Value>,) = answer.map_err(StoreError::first_reply)?;
-            let mut last = Value::Nil;
-            for reply in replies {
-                last = reply.extract_error()?;
-            }
-            let info: String = redis::from_redis_value(last).map_err(redis::RedisError::from)?;
-            Ok((client, info.into()))
+            Ok((client, last_info(replies)))
         }
         .boxed()
     }
+}
+
+/// Returns the reply to the `INFO` that ends a transaction, unless an earlier command has failed.
+fn last_info(replies: Vec<Value>) -> Renewal {
+    let mut last = Value::Nil;
+    for reply in replies {
+        last = reply.extract_error()?;
+    }
+    let info: String = redis::from_redis_value(last).map_err(redis::RedisError::from)?;
+    Ok(info.into())
 }
 
 /// Blocks until the client is unblocked. `WAIT` would do that too, but adds to the replication stream after the save.
