@@ -379,6 +379,19 @@ fn writes_resume_when_the_hook_fails() -> Result<()> {
 }
 
 #[test]
+fn an_old_server_is_left_as_it_is_when_the_hook_fails() -> Result<()> {
+    let site = Case::new("redis-6.0", SAVE_POINTS, &[], Stop::Failing).start(&[])?;
+    let server = &site.nodes[0];
+    let run = run_id(server)?;
+    assert_fails_with(site.upgrade("start --to redis-8.0"), &["stop"])?;
+    await_rest(&site)?;
+    site.segue(0, "upgrade abort")?;
+    assert_eq!(run_id(server)?, run);
+    assert_eq!(saves_at_stops(server), 1, "only one pause");
+    Ok(())
+}
+
+#[test]
 fn an_upgrade_can_be_completed_if_newer_content_prevents_the_recovery_from_a_failed_start() -> Result<()> {
     let mut site = site(&["redis-7.0", NEW], 1, SAVE_POINTS)?;
     site.start("redis-7.0", &[])?;

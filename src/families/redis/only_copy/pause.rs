@@ -398,10 +398,13 @@ impl Paused<'_> {
         Ok(info)
     }
 
-    /// Closing the connection discards a renewal that is queued.
+    /// Returns once the server serves again, so that the rest of the pause isn't mistaken for its failure.
     async fn lift(self) {
-        let Self { pause, options, mut server, .. } = self;
+        let Self { pause, options, mut server, tandem, .. } = self;
         if !pause.is_partial {
+            // Closing the connections discards the renewal that is queued.
+            drop((server, tandem));
+            let _is_down = await_expiry(options).await;
             return;
         }
         let unpause = redis::cmd(&pause.client).arg("UNPAUSE").take();
@@ -411,6 +414,12 @@ impl Paused<'_> {
             let _expires = server.ask::<()>(&unpause).await;
         }
     }
+}
+
+/// Waits for the end of a pause of all clients.
+async fn await_expiry(options: &ConnectOptions) -> Result<(), StoreError> {
+    let patient = ConnectOptions { limit: options.limit.saturating_add(FULL_PAUSE_TIME), ..options.clone() };
+    Connection::open(&patient).await?.info().await.map(drop)
 }
 
 fn millis(time: Duration) -> u64 {
