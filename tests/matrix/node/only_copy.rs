@@ -188,6 +188,16 @@ fn a_save_that_fails_during_the_hook_withdraws_the_proof() -> Result<()> {
 }
 
 #[test]
+fn an_idle_timeout_that_is_shorter_than_the_pause_is_named_beforehand() -> Result<()> {
+    for (config, is_named) in [("timeout 2\n", true), ("timeout 3\n", false)] {
+        let site = Case::new("redis-6.0", config, &[], Stop::Patient).start(&[])?;
+        let said = site.upgrade("start --to redis-8.0")?;
+        assert_eq!(said.contains("it disconnects them"), is_named, "{said}");
+    }
+    Ok(())
+}
+
+#[test]
 fn the_built_in_stop_saves_once() -> Result<()> {
     for old in ["redis-6.0", "redis-7.0"] {
         let site = Case::new(old, SAVE_POINTS, &[], Stop::BuiltIn).start(&[])?;

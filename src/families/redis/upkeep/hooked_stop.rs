@@ -25,10 +25,13 @@ pub async fn judge(options: &ConnectOptions, restart: &Restart<'_>) -> Option<Fi
             Some(Finding::harm(CauseCode::ONLY_COPY, "the server's last save has failed").with_remedy(REMEDY))
         }
         Ok(pause) => {
+            let pause_s = pause?.time_without_sidecar()?.as_secs();
+            if let Some(timeout_s) = idle_timeout_s(options).await.filter(|timeout_s| *timeout_s < pause_s) {
+                return Some(short_timeout(timeout_s, pause_s));
+            }
             let text = format!(
-                "if the sidecar dies during the stop hook, this release resumes writes within {} s, and loses those that it doesn't \
-                 save when the hook stops it",
-                pause?.time_without_sidecar()?.as_secs()
+                "if the sidecar dies during the stop hook, this release resumes writes within {pause_s} s, and loses those that it \
+                 doesn't save when the hook stops it"
             );
             Some(
                 Finding::note(text)
@@ -36,6 +39,21 @@ pub async fn judge(options: &ConnectOptions, restart: &Restart<'_>) -> Option<Fi
             )
         }
     }
+}
+
+fn short_timeout(timeout_s: u64, pause_s: u64) -> Finding {
+    let text = format!(
+        "this release pauses all clients for {pause_s} s at a time during the stop hook, and with timeout {timeout_s} it disconnects \
+         them meanwhile: a hook's commands then fail, and a hook that kills the server may lose writes"
+    );
+    Finding::note(text).with_remedy("run CONFIG SET timeout 0, or use [upgrade.host]")
+}
+
+/// Returns the time after which the server closes an idle connection, if it does and that is known.
+async fn idle_timeout_s(options: &ConnectOptions) -> Option<u64> {
+    let (_, timeout_s): (String, u64) =
+        pool::ask(options, redis::cmd("CONFIG").arg("GET").arg("timeout")).await.ok()?;
+    (timeout_s > 0).then_some(timeout_s)
 }
 
 async fn has_failed_save(options: &ConnectOptions) -> bool {
