@@ -176,7 +176,9 @@ impl RoleWatch<'_> {
         let Some(pid) = self.record.spots.predecessor.filter(|_| is_relevant) else { return true };
         // A revival records itself what the crash before it has cost.
         let is_revived = transaction.revival_of(name).is_some() || repairs.revived.contains_key(name);
+        let was_saved = node.sightings.lock().saved_pid == Some(pid);
         let report = match server_log::end_of(node, upkeep, transaction, pid).await {
+            LoggedEnd { end: ProcessEnd::Crashed { .. }, successors: 1 } if was_saved => return true,
             LoggedEnd { end: ProcessEnd::ShutDown, successors: 1 } => return true,
             LoggedEnd { successors: 2.., .. } => ServerReport::Restarted,
             LoggedEnd { end: ProcessEnd::Crashed { .. }, .. } if !is_revived => ServerReport::Restarted,

@@ -34,6 +34,8 @@ pub struct Sightings {
     pub unreported_restart: Option<Duration>,
     /// The run ID of the last process that a step has stopped, or whose failure a revival has dealt with.
     pub accounted_run: Option<String>,
+    /// The ID of the last process that a hook has stopped while its files had every write. The hook may have killed it.
+    pub saved_pid: Option<u64>,
 }
 
 /// What the agreed state says about the server.

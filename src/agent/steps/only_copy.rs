@@ -16,6 +16,7 @@ use segue_store::{
 };
 use segue_upgrade::{
     compat::{Feature, FormatRules},
+    roles::TIMERS,
     state::proposal::Proposal,
     steps::Generation,
 };
@@ -102,10 +103,13 @@ impl StepContext<'_> {
             stopped
         };
         let Some((upkeep, restart)) = paused else { return stop.await };
+        let process = self.node.clock.timeout(TIMERS.probe, upkeep.role_trace()).await.and_then(Result::ok);
         let stopped = self.node.while_saving(upkeep.stop_only_copy(&restart, time_max, Box::pin(stop))).await;
         // Writes may have got through during the hook.
         self.record_count(upkeep.paused_count());
         stopped?;
+        let is_proven = upkeep.paused_count().is_some();
+        self.node.sightings.lock().saved_pid = process.filter(|_| is_proven).map(|process| process.pid);
         self.keep_files(upkeep, run);
         Ok(())
     }

@@ -165,6 +165,15 @@ fn no_setup_loses_a_write_with_a_hook_that_kills() -> Result<()> {
 }
 
 #[test]
+fn a_hook_that_kills_a_saved_server_raises_no_doubt() -> Result<()> {
+    let site = Case::new("redis-7.0", SAVE_POINTS, &[], Stop::Killing).start(&[])?;
+    site.upgrade("start --to redis-8.0")?;
+    let said = site.upgrade("rollback")?;
+    ensure!(said.contains("Nothing was lost"), "{said}");
+    Ok(())
+}
+
+#[test]
 fn the_pause_outlasts_a_slow_hook() -> Result<()> {
     run_all([Case::new("redis-6.0", NO_PERSISTENCE, &[], Stop::SlowlyKilling)])
 }
