@@ -84,6 +84,10 @@ impl StepContext<'_> {
     /// Runs the built-in stop or the `stop` hook.
     pub(super) async fn run_stop(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {
         self.settle_count().await;
+        if self.upgrade.host.is_some() && !self.upgrade.hooks.stop.is_built_in() {
+            // The host's last activity would otherwise still be shown.
+            self.mesh.announce(run.action, "running the stop hook".to_owned()).await;
+        }
         self.steps.failures.is_stopping.store(true, Relaxed);
         let paused = self.paused_stop();
         let time_max = self.hook_limit(run.action)();
