@@ -261,12 +261,14 @@ fn connectable(bound: SocketAddr) -> SocketAddr {
     SocketAddr::new(ip, bound.port())
 }
 
-/// Returns the local address of each established TCP connection, keyed by its remote address.
+/// Returns the local address of each established TCP connection to one of `ports`, keyed by its remote address. A client may use
+/// that same address for its connections to other ports.
 #[must_use]
-pub fn local_ends() -> BTreeMap<SocketAddr, SocketAddr> {
+pub fn local_ends(ports: &[u16]) -> BTreeMap<SocketAddr, SocketAddr> {
     tcp_sockets(TcpState::Established)
         .into_iter()
         .flatten()
+        .filter(|socket| ports.contains(&socket.local.port()))
         .map(|socket| (socket.remote, socket.local))
         .collect()
 }

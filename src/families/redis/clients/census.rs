@@ -10,7 +10,11 @@ use segue_hosts::process::local_ends;
 use segue_redis::{carry::is_blocking, releases::client_commands::is_replicated};
 use segue_store::clients::{Census, Client, Ends, Group};
 
-use crate::connection::{Connection, StoreError, client_field};
+use crate::{
+    connection::{Connection, StoreError, client_field},
+    info::Info,
+    server::effective::{config_command, read_settings},
+};
 
 const SAMPLE_PERIOD: Duration = Duration::from_millis(50);
 /// Limit of the lines in all samples beyond the first, because each line blocks the server for about 2 µs.
@@ -29,10 +33,14 @@ const UNREVEALING: &str = "NULL acl auth bgsave client cluster command commandlo
 /// `is_local` tells whether the server is on this host.
 pub async fn take(server: &mut Connection, samples: u32, is_local: bool) -> Result<Census, StoreError> {
     const ACCEPTED: &str = "total_connections_received";
-    let accepted = server.info().await?.number(ACCEPTED);
+    let info = server.info().await?;
+    let accepted = info.number(ACCEPTED);
+    let mut dialled = DialledAddresses::default();
+    if is_local && !info.is_since(6, 2) {
+        dialled.ports = own_ports(server, &info).await?;
+    }
     let began = Instant::now();
     let mut lists = Vec::new();
-    let mut dialled = DialledAddresses::default();
     for sample in 1..=samples {
         let list: String = server.ask(redis::cmd("CLIENT").arg("LIST")).await?;
         let lines = list.lines().count() * (lists.len() + 1);
@@ -47,25 +55,38 @@ pub async fn take(server: &mut Connection, samples: u32, is_local: bool) -> Resu
     Ok(Census { connections_per_s, ..count(&lists) })
 }
 
+async fn own_ports(server: &mut Connection, info: &Info) -> Result<Vec<u16>, StoreError> {
+    let config = config_command(server).await?;
+    let (settings, _) = read_settings(server, &config).await?;
+    Ok(super::listeners(&settings).ports().chain(info.number("tcp_port").try_into().ok()).collect())
+}
+
 fn exceeds_budget(lines: usize, time: Duration) -> bool {
     lines > LINES_MAX || time > SAMPLING_TIME_MAX
 }
 
-/// The address that each sampled client has dialled, or `None` if the kernel didn't have its socket.
 #[derive(Default)]
-struct DialledAddresses(BTreeMap<SocketAddr, Option<SocketAddr>>);
+struct DialledAddresses {
+    /// The ports that the server listens on.
+    ports: Vec<u16>,
+    /// The address that each sampled client has dialled, or `None` if the kernel didn't have its socket.
+    known: BTreeMap<SocketAddr, Option<SocketAddr>>,
+}
 
 impl DialledAddresses {
     /// Adds the field `laddr`, which a server before 6.2 lacks, to a `CLIENT LIST`.
     async fn add_to(&mut self, list: &str) -> String {
         let client = |line: &str| client_field(line, "addr")?.parse::<SocketAddr>().ok();
-        let new: Vec<_> = list.lines().filter_map(client).filter(|from| !self.0.contains_key(from)).collect();
+        let new: Vec<_> =
+            list.lines().filter_map(client).filter(|from| !self.known.contains_key(from)).collect();
         if !new.is_empty() {
             // A large table of sockets would hold up the mesh, which shares this thread.
-            let local_ends = tokio::task::spawn_blocking(local_ends).await.unwrap_or_default();
-            self.0.extend(new.into_iter().map(|from| (from, local_ends.get(&from).copied())));
+            let ports = self.ports.clone();
+            let local_ends =
+                tokio::task::spawn_blocking(move || local_ends(&ports)).await.unwrap_or_default();
+            self.known.extend(new.into_iter().map(|from| (from, local_ends.get(&from).copied())));
         }
-        let complete = |line| match client(line).and_then(|from| *self.0.get(&from)?) {
+        let complete = |line| match client(line).and_then(|from| *self.known.get(&from)?) {
             Some(to) => format!("{line} laddr={to}\n"),
             None => format!("{line}\n"),
         };
@@ -200,7 +221,12 @@ mod tests {
         let client = std::net::TcpStream::connect(dialled).unwrap();
         let from = client.local_addr().unwrap();
         let accepted = listener.accept().unwrap();
-        let (mut addresses, line) = (DialledAddresses::default(), format!("addr={from} flags=N cmd=set"));
+        let line = format!("addr={from} flags=N cmd=set");
+        let of_server = |port| DialledAddresses { ports: vec![port], known: BTreeMap::new() };
+        let list = of_server(dialled.port() - 1).add_to(&line).await;
+        assert_eq!(list.trim_end(), line, "a connection to another service is not the server's");
+
+        let mut addresses = of_server(dialled.port());
         let list = addresses.add_to(&line).await;
         assert_eq!(ends(list.trim_end()), Some(Ends::Tcp { from: from.ip(), to: Some(dialled) }));
 
