@@ -34,6 +34,8 @@ enum Stop {
     Connecting,
     /// A hook that makes saves fail, sends the server several commands, and then kills it.
     BreakingTheDisk,
+    /// A hook that freezes its sidecar for longer than two pauses of an old server, and kills the server meanwhile.
+    Freezing,
     /// A hook that fails without stopping the server.
     Failing,
 }
@@ -75,6 +77,7 @@ impl Case {
             Stop::Killing => Some("kill -9 $pid; true"),
             Stop::SlowlyKilling => Some("sleep 12; kill -9 $pid; true"),
             Stop::Orphaned => Some("kill -9 $PPID; sleep 33; kill -9 $pid"),
+            Stop::Freezing => Some("kill -STOP $PPID; sleep 8; kill -9 $pid; kill -CONT $PPID"),
             Stop::Failing => Some("false"),
         };
         let dir = &site.nodes[0].dir;
@@ -191,9 +194,12 @@ fn an_old_server_without_a_blocking_command_is_still_paused() -> Result<()> {
 }
 
 #[test]
-fn a_save_that_fails_during_the_hook_withdraws_the_proof() -> Result<()> {
-    let site = Case::new("redis-6.0", NO_PERSISTENCE, &[], Stop::BreakingTheDisk).start(&[])?;
-    assert_fails_with(site.upgrade("start --to redis-8.0"), &["stopped before it had saved again"])
+fn a_failed_save_or_a_missed_renewal_during_the_hook_withdraws_the_proof() -> Result<()> {
+    for stop in [Stop::BreakingTheDisk, Stop::Freezing] {
+        let site = Case::new("redis-6.0", NO_PERSISTENCE, &[], stop).start(&[])?;
+        assert_fails_with(site.upgrade("start --to redis-8.0"), &["stopped before it had saved again"])?;
+    }
+    Ok(())
 }
 
 #[test]

@@ -13,7 +13,7 @@ use std::{pin::pin, sync::OnceLock, time::Duration};
 use futures_util::future::{Either, select};
 use redis::{Cmd, Pipeline};
 use segue_store::{driver::ConnectOptions, upkeep::KeyCount};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{arrival, is_down, tandem::Tandem};
 use crate::{
@@ -26,6 +26,8 @@ use crate::{
 const WRITE_PAUSE_TIME: Duration = Duration::from_secs(30);
 /// The same for a server before 6.2. It is shorter, because that pause can't be lifted, and delays each command of a stop hook.
 const FULL_PAUSE_TIME: Duration = Duration::from_secs(3);
+/// How long this process may be frozen before such a pause may have expired, with a margin.
+const STALL_MAX: Duration = Duration::from_millis(2500);
 /// Interval between renewals, each of which also checks the files.
 const RENEWAL_PERIOD: Duration = Duration::from_millis(10);
 /// Maximum time by which a server delays a write to its append-only file while the disk is busy, with a margin.
@@ -257,15 +259,27 @@ impl Paused<'_> {
     /// Returns false if the server still answers long after `stopped_at`. It doesn't answer during a final save of its own.
     async fn keep_until_exit(&mut self, stopped_at: &OnceLock<Instant>) -> bool {
         loop {
-            // A tandem survives only the errors that the server has replied with.
-            if self.renew().await.is_err() && self.tandem.is_none() && self.has_exited().await {
+            let (has_exited, stall) = with_longest_stall(self.renew_unless_exited()).await;
+            if !self.pause.is_partial && stall > STALL_MAX {
+                self.files = Files::Behind;
+            }
+            if has_exited {
                 return true;
             }
             if stopped_at.get().is_some_and(|at| at.elapsed() > EXIT_TIME_MAX) {
                 return self.has_exited().await;
             }
-            sleep(RENEWAL_PERIOD).await;
         }
+    }
+
+    /// Returns whether the server has exited, or else when the next renewal is due.
+    async fn renew_unless_exited(&mut self) -> bool {
+        // A tandem survives only the errors that the server has replied with.
+        if self.renew().await.is_err() && self.tandem.is_none() && self.has_exited().await {
+            return true;
+        }
+        sleep(RENEWAL_PERIOD).await;
+        false
     }
 
     /// Finds out whether the process is gone, or only the connection, which is then replaced.
@@ -412,6 +426,20 @@ impl Paused<'_> {
             && let Ok(mut server) = Connection::open(options).await
         {
             let _expires = server.ask::<()>(&unpause).await;
+        }
+    }
+}
+
+/// Awaits `work`, and also returns the longest time for which this process wasn't running meanwhile.
+async fn with_longest_stall<T>(work: impl Future<Output = T>) -> (T, Duration) {
+    let mut work = pin!(work);
+    let mut longest = Duration::ZERO;
+    loop {
+        let began = Instant::now();
+        let done = timeout(RENEWAL_PERIOD, &mut work).await;
+        longest = longest.max(began.elapsed());
+        if let Ok(done) = done {
+            return (done, longest);
         }
     }
 }
