@@ -174,6 +174,10 @@ pub fn draw(case: &Case, rng: &mut Rng) -> Result<Vec<Setting>> {
     // Some builds lack the allocator for this. With hooks, only the first restart can show that, unless a config file has the option.
     let is_untried = |setting: &Setting| setting.place == Place::RunTime && case.means == Means::SampleHooks;
     drawn.retain(|setting| setting.name != "activedefrag" || !is_untried(setting));
+    // A replica that heeds a limit below its data drops its master's writes, with or without Segue.
+    if drawn.iter().any(|setting| setting.name == "maxmemory" && setting.is_fatal_for_a_master()) {
+        drawn.retain(|setting| canonical(&setting.name) != "replica-ignore-maxmemory");
+    }
     Ok(drawn)
 }
 
