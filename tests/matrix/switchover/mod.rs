@@ -2,6 +2,7 @@
 
 mod commands;
 mod crashes;
+mod paused_stop;
 pub mod proxy;
 mod sentinels;
 mod settings;

@@ -26,8 +26,8 @@ use crate::{
 const WRITE_PAUSE_TIME: Duration = Duration::from_secs(30);
 /// The same for a server before 6.2. It is shorter, because that pause can't be lifted, and delays each command of a stop hook.
 const FULL_PAUSE_TIME: Duration = Duration::from_secs(3);
-/// How long this process may be frozen before such a pause may have expired, with a margin.
-const STALL_MAX: Duration = Duration::from_millis(2500);
+/// How much earlier than its time a pause may have expired, as seen from this process.
+const EXPIRY_MARGIN: Duration = Duration::from_millis(500);
 /// Interval between renewals, each of which also checks the files.
 const RENEWAL_PERIOD: Duration = Duration::from_millis(10);
 /// Maximum time by which a server delays a write to its append-only file while the disk is busy, with a margin.
@@ -137,6 +137,7 @@ impl Pause {
             run_id,
             files: Files::Behind,
             lasts_until: Instant::now(),
+            renewed_at: Instant::now(),
             late_writes: if self.is_partial { 0 } else { arrival::late_writes(&info) },
             count: None,
             counted,
@@ -180,8 +181,10 @@ pub struct Paused<'a> {
     tandem: Option<Tandem>,
     run_id: Option<String>,
     files: Files,
-    /// The earliest time at which a pause of writes may expire.
+    /// The time from which a pause needs renewals.
     lasts_until: Instant,
+    /// When the last successful renewal began.
+    renewed_at: Instant,
     /// How many writes may reach the files together with the stop, without being acknowledged.
     late_writes: u64,
     count: Option<KeyCount>,
@@ -225,8 +228,8 @@ impl Paused<'_> {
 
     /// Keeps writes paused for `time` even if this process dies, provided that the server can lift a pause.
     pub async fn lasting(mut self, time: Duration) -> Self {
-        self.lasts_until = Instant::now().checked_add(time).unwrap_or(self.lasts_until);
         if self.pause.is_partial {
+            self.lasts_until = Instant::now().checked_add(time).unwrap_or(self.lasts_until);
             let _renewed_during_the_stop = self.server.ask::<()>(&self.write_pause()).await;
         }
         self
@@ -260,9 +263,7 @@ impl Paused<'_> {
     async fn keep_until_exit(&mut self, stopped_at: &OnceLock<Instant>) -> bool {
         loop {
             let (has_exited, stall) = with_longest_stall(self.renew_unless_exited()).await;
-            if !self.pause.is_partial && stall > STALL_MAX {
-                self.files = Files::Behind;
-            }
+            self.note_gap(stall);
             if has_exited {
                 return true;
             }
@@ -291,15 +292,30 @@ impl Paused<'_> {
         let Ok(info) = server.info().await else { return false };
         self.server = server;
         let has_exited = info.get("run_id") != self.run_id.as_deref();
-        if !has_exited && !self.pause.is_partial {
-            // It has answered, so the pause has expired without a renewal.
-            self.files = Files::Behind;
+        if !has_exited {
+            self.note_gap(self.renewed_at.elapsed());
         }
         has_exited
     }
 
+    /// Withdraws the proof if the pause may have expired during a `gap` in its renewals that has just ended.
+    fn note_gap(&mut self, gap: Duration) {
+        let pause_time = if self.pause.is_partial { WRITE_PAUSE_TIME } else { FULL_PAUSE_TIME };
+        let uncovered = gap.min(self.lasts_until.elapsed());
+        if uncovered + EXPIRY_MARGIN > pause_time {
+            self.files = Files::Behind;
+        }
+    }
+
     async fn renew(&mut self) -> Result<(), Unproven> {
-        if self.pause.is_partial { self.renew_write_pause().await } else { self.renew_full_pause().await }
+        let began_at = Instant::now();
+        if self.pause.is_partial {
+            self.renew_write_pause().await?;
+        } else {
+            self.renew_full_pause().await?;
+        }
+        self.renewed_at = began_at;
+        Ok(())
     }
 
     fn write_pause(&self) -> Cmd {
