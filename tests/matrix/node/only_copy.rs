@@ -204,7 +204,8 @@ fn a_failed_save_or_a_missed_renewal_during_the_hook_withdraws_the_proof() -> Re
 
 #[test]
 fn an_idle_timeout_that_is_shorter_than_the_pause_is_named_beforehand() -> Result<()> {
-    for (config, is_named) in [("timeout 2\n", true), ("timeout 3\n", false)] {
+    let renamed = "timeout 2\nrename-command CONFIG SETTINGS\n";
+    for (config, is_named) in [("timeout 2\n", true), (renamed, true), ("timeout 3\n", false)] {
         let site = Case::new("redis-6.0", config, &[], Stop::Patient).start(&[])?;
         let said = site.upgrade("start --to redis-8.0")?;
         assert_eq!(said.contains("it disconnects them"), is_named, "{said}");

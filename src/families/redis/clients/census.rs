@@ -13,7 +13,7 @@ use segue_store::clients::{Census, Client, Ends, Group};
 use crate::{
     connection::{Connection, StoreError, client_field},
     info::Info,
-    server::effective::{config_command, read_settings},
+    server::effective::current_settings,
 };
 
 const SAMPLE_PERIOD: Duration = Duration::from_millis(50);
@@ -56,8 +56,7 @@ pub async fn take(server: &mut Connection, samples: u32, is_local: bool) -> Resu
 }
 
 async fn own_ports(server: &mut Connection, info: &Info) -> Result<Vec<u16>, StoreError> {
-    let config = config_command(server).await?;
-    let (settings, _) = read_settings(server, &config).await?;
+    let settings = current_settings(server).await?;
     Ok(super::listeners(&settings).ports().chain(info.number("tcp_port").try_into().ok()).collect())
 }
 

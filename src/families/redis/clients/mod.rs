@@ -19,7 +19,7 @@ use crate::{
     RedisDriver,
     connection::{connect, not_yet, pool},
     files::{access::TlsFiles, path_of},
-    server::effective::{config_command, read_settings},
+    server::effective::current_settings,
 };
 pub use writer::PROBE_NAME;
 
@@ -28,9 +28,7 @@ impl Clients for RedisDriver {
     async fn listeners(&self, server: &StoreAddress) -> Result<Listeners, DriverError> {
         let options = self.directory.connect_options(server).await;
         let mut connection = connect(&options).await?;
-        let config = config_command(&mut connection).await.map_err(not_yet(&options))?;
-        let mut found =
-            listeners(&read_settings(&mut connection, &config).await.map_err(not_yet(&options))?.0);
+        let mut found = listeners(&current_settings(&mut connection).await.map_err(not_yet(&options))?);
         let known = if options.keys.is_some() { &mut found.tls_port } else { &mut found.plain_port };
         known.get_or_insert(server.port());
         Ok(found)

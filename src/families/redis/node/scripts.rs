@@ -41,7 +41,7 @@ use crate::{
         vital::{self, Vitals},
     },
     fit::TrialSetup,
-    server::effective::{config_command, read_settings},
+    server::effective::current_settings,
 };
 
 /// Runs a hook, given its name and arguments in `words`. `connect` builds the connection options for a server, reading password
@@ -305,8 +305,7 @@ async fn save(release: &str, options: &ConnectOptions, dir: &str, check: Option<
     let mut server = Connection::open(options).await?;
     let reporter = Reporter::plain();
     let own = Account::own();
-    let config = config_command(&mut server).await?;
-    let data = DataFiles::of(&read_settings(&mut server, &config).await?.0);
+    let data = DataFiles::of(&current_settings(&mut server).await?);
     keep_snapshot(&mut server, b"BGSAVE", &data, dir.as_ref(), &own, &reporter).await?;
     let kept = Path::new(dir).join(data.backup());
     let checked = match check {

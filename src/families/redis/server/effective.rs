@@ -115,6 +115,12 @@ pub async fn read_settings(server: &mut Connection, config: &[u8]) -> Result<(Se
     Ok((settings, false))
 }
 
+/// Like [`read_settings`], under whatever name `CONFIG` has.
+pub async fn current_settings(server: &mut Connection) -> Result<Settings, StoreError> {
+    let config = config_command(server).await?;
+    Ok(read_settings(server, &config).await?.0)
+}
+
 /// Returns the name of the server's `CONFIG` command. If it was renamed, the new name can only be found if this process can read
 /// the server's config file.
 pub async fn config_command(server: &mut Connection) -> Result<Word, StoreError> {

@@ -12,9 +12,9 @@ use segue_store::{
 
 use super::failed_saves::REMEDY;
 use crate::{
-    connection::pool,
+    connection::{Connection, pool},
     only_copy::{OnlyCopy, Pause, Refusal},
-    server::effective::config_files,
+    server::effective::{config_files, current_settings},
 };
 
 /// See [`Upkeep::check_only_copy`](segue_store::upkeep::Upkeep::check_only_copy).
@@ -51,8 +51,8 @@ fn short_timeout(timeout_s: u64, pause_s: u64) -> Finding {
 
 /// Returns the time after which the server closes an idle connection, if it does and that is known.
 async fn idle_timeout_s(options: &ConnectOptions) -> Option<u64> {
-    let (_, timeout_s): (String, u64) =
-        pool::ask(options, redis::cmd("CONFIG").arg("GET").arg("timeout")).await.ok()?;
+    let settings = current_settings(&mut Connection::open(options).await.ok()?).await.ok()?;
+    let timeout_s: u64 = str::from_utf8(settings.get("timeout")?).ok()?.parse().ok()?;
     (timeout_s > 0).then_some(timeout_s)
 }
 
