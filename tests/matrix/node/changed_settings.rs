@@ -341,7 +341,10 @@ fn a_log_that_an_interrupted_rewrite_has_split_between_two_directories_can_be_jo
     ["BGREWRITEAOF", "SET later 1"].iter().try_for_each(|command| server.ask::<()>(command))?;
     server.crash()?;
     server.configure(&format!("dir {}\n", other.display()))?;
-    assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 3m"), &["base.rdb"])?;
+    assert_fails_with(
+        site.segue(0, "upgrade rollback --wait --timeout 3m"),
+        &["base.rdb", "copy the files"],
+    )?;
 
     for part in fs::read_dir(server.dir.join(LOG_DIRECTORY))? {
         let part = part?;

@@ -2,13 +2,14 @@
 
 use std::{
     fs,
+    io::Read,
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
 use anyhow::{Context, Result};
 use segue_core::{Release, Verdict};
-use segue_redis::releases;
+use segue_redis::{aof::Manifest, releases};
 use segue_store::upkeep::Settings;
 use serde::{Deserialize, Serialize};
 
@@ -133,6 +134,20 @@ impl DataFiles {
     /// Returns whether the append-only files have a part of this name, or had one before they were converted.
     pub(super) fn has_part(&self, dir: &Path, name: &str) -> bool {
         [dir, &dir.join(ASIDE)].iter().any(|dir| dir.join(&self.append_dir).join(name).exists())
+    }
+
+    pub(super) fn manifest(&self, dir: &Path) -> PathBuf {
+        dir.join(&self.append_dir).join(format!("{}.manifest", self.append_file.display()))
+    }
+
+    /// Returns an append-only file that the manifest lists, but that doesn't exist.
+    pub(crate) fn missing_part(&self, dir: &Path) -> Option<PathBuf> {
+        let mut text = Vec::new();
+        let file = fs::File::open(self.manifest(dir)).ok()?;
+        file.take(Manifest::BYTES_MAX as u64).read_to_end(&mut text).ok()?;
+        let manifest = Manifest::parse(&text).ok()?;
+        let mut parts = manifest.loaded().map(|part| dir.join(&self.append_dir).join(path_of(&part.name)));
+        parts.find(|part| !part.exists())
     }
 
     /// Returns whether there is a snapshot or an append-only file.

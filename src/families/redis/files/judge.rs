@@ -66,8 +66,7 @@ impl Judge {
     pub fn own_files(&self) -> Volume {
         let files = &self.files;
         let mut volume = Volume { log_name: files.append_file.clone(), ..Volume::default() };
-        let manifest =
-            self.dir.join(&files.append_dir).join(format!("{}.manifest", files.append_file.display()));
+        let manifest = files.manifest(&self.dir);
         let is_file = |name: &&PathBuf| self.dir.join(name).is_file();
         volume.snapshot = Some(&files.snapshot).filter(is_file).and_then(|name| self.data_file(name));
         volume.log_file = Some(&files.append_file).filter(is_file).and_then(|name| self.data_file(name));

@@ -55,7 +55,7 @@ impl Node<'_> {
     /// Fails if the files of a server with persistence are gone. Neither release may then be started, because it would serve without
     /// the data.
     pub(super) fn check_files_remain(&self, record: &Record, data: &DataFiles) -> Result<()> {
-        let Server { dir, config, .. } = record.server()?;
+        let Server { dir, config, service, .. } = record.server()?;
         let may_have_saved = record.before.get("save").is_none_or(|points| !points.is_empty());
         let had_files = record.has_new_data && (data.appends || may_have_saved);
         let needs_files = had_files && self.has_only_copy(record) && !self.request.waives_proof;
@@ -66,6 +66,14 @@ impl Node<'_> {
             dir.display(),
             config.display()
         );
+        let needs_log = needs_files && data.appends && !data.has_complete_snapshot(dir);
+        if needs_log && let Some(part) = service.account.run(|| Ok(data.missing_part(dir)))? {
+            bail!(
+                "{} is missing, although the manifest lists it: if the server's dir was changed before its last rewrite, copy the \
+                 files that the manifest lists from the previous directory, and run segue upgrade resume",
+                part.display()
+            );
+        }
         Ok(())
     }
 
