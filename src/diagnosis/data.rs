@@ -205,6 +205,12 @@ fn unconfirmed_starts(repairs: &Repairs) -> BTreeSet<PeerName> {
 fn of_revived(ChosenCopy { node, copy, assurance }: &ChosenCopy) -> Option<Reason> {
     let restored = format!("a master was restored from {} of {node}", copy.source.describe());
     Some(match (assurance, copy.unsaved_changes) {
+        (Assurance::Complete, _) if copy.has_later_snapshot => (
+            DataLoss::Unknown,
+            format!(
+                "{restored}, and a later snapshot has further writes if appendonly had just been turned off"
+            ),
+        ),
         (Assurance::Complete, _) => return None,
         (_, changes @ 1..) => {
             (DataLoss::Lost, format!("{restored}, which lacked at least {changes} changes"))

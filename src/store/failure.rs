@@ -199,6 +199,9 @@ pub enum StoredData {
     Log {
         age: Duration,
         bytes: u64,
+        /// Whether the snapshot beside it may have further writes.
+        #[serde(default)]
+        has_later_snapshot: bool,
     },
     /// A log that the server has continued in another place, with a file of this name.
     ReplacedLog {

@@ -97,7 +97,7 @@ impl FailureControl for Handle {
         let age = Duration::from_millis(world.now - at);
         Ok(match data {
             Data::EMPTY => StoredData::Nothing,
-            _ if world.setup.is_durable => StoredData::Log { age, bytes: 0 },
+            _ if world.setup.is_durable => StoredData::Log { age, bytes: 0, has_later_snapshot: false },
             _ => StoredData::Snapshot {
                 age,
                 position: Some((crate::server::label(server.saved.1), data.offset)),

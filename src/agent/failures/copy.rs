@@ -133,11 +133,11 @@ impl Round<'_> {
                 DataCopy { source: CopySource::Nothing, unsaved_changes: known.keys, obstacle: None, ..base }
             }
             // The files have lost writes since the server was last seen, so their times prove nothing.
-            Ok(StoredData::Log { bytes, .. }) if bytes < known.log_bytes => {
-                DataCopy { source: CopySource::Log, ..base }
+            Ok(StoredData::Log { bytes, has_later_snapshot, .. }) if bytes < known.log_bytes => {
+                DataCopy { source: CopySource::Log, has_later_snapshot, ..base }
             }
             Ok(StoredData::ReplacedLog { .. }) => DataCopy { source: CopySource::Log, ..base },
-            Ok(StoredData::Log { age, bytes }) => {
+            Ok(StoredData::Log { age, bytes, has_later_snapshot }) => {
                 let written_at_ms = Some(self.ms_before(age));
                 let complete_until_ms =
                     if known.has_current_log { in_sync_at_ms } else { in_sync_at_ms.min(written_at_ms) };
@@ -148,6 +148,7 @@ impl Round<'_> {
                     written_at_ms,
                     complete_until_ms,
                     is_current,
+                    has_later_snapshot,
                     last_write: logging.as_ref().and_then(|own| end_of_log(own, &known, bytes)),
                     log_index: logging.filter(|own| own.is_master).map(|own| LogIndex {
                         history: own.replication_id,

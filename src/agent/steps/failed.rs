@@ -425,7 +425,7 @@ impl StepContext<'_> {
         let Some(upkeep) = self.node.upkeep().filter(|_| is_listed || run.may_be_ahead) else {
             return Ok(());
         };
-        if self.is_chosen() {
+        if self.is_chosen() && !self.has_later_snapshot() {
             return Ok(());
         }
         let report = match run.kept_files.clone() {
@@ -443,6 +443,12 @@ impl StepContext<'_> {
         Ok(())
     }
 
+    fn has_later_snapshot(&self) -> bool {
+        let name = &self.node.name;
+        let copy = self.transaction.revival_of(name).and_then(|revival| revival.copies.get(name));
+        copy.is_some_and(|copy| copy.has_later_snapshot)
+    }
+
     async fn try_to_keep_files(
         &self,
         upkeep: &dyn Upkeep,
@@ -451,7 +457,8 @@ impl StepContext<'_> {
         let clues = self.old_store().map(|old| old.clues(self.node));
         match files::keep(self.node, upkeep, &self.transaction, clues).await {
             Ok(directory) => Ok(ServerReport::KeptFiles(directory)),
-            Err(why) if self.transaction.waives(CauseCode::ONLY_COPY) => {
+            // The chosen server would ignore that snapshot at any restart, so that mustn't prolong the outage.
+            Err(why) if self.transaction.waives(CauseCode::ONLY_COPY) || self.is_chosen() => {
                 run.output.push(format!("{WARNING}the server's files are not kept: {why}"));
                 Ok(ServerReport::CannotKeep(why))
             }

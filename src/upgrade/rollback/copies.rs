@@ -192,7 +192,8 @@ pub(super) fn unaccounted(revival: &Revival, shard: &[PeerName], chosen: &Chosen
         copies.is_some_and(|(log, other)| includes(log, other))
     };
     let is_included = |node: &PeerName| {
-        let end = revival.copies.get(node).and_then(|other| other.last_write.as_ref());
+        let other = revival.copies.get(node).filter(|other| !other.has_later_snapshot);
+        let end = other.and_then(|other| other.last_write.as_ref());
         let is_indexed =
             chosen.copy.log_index.as_ref().zip(end).is_some_and(|(index, end)| index.includes(end));
         is_indexed || clocks.iter().all(|timed| is_older_on(timed, node))

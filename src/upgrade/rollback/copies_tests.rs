@@ -307,6 +307,7 @@ fn a_copy_is_unaccounted_for_unless_its_offset_or_its_age_shows_that_the_chosen_
     assert_eq!(doubts(&[replica(9), log(FAILED_AT_S - 5)]), "[]");
     assert_eq!(doubts(&[replica(10), log(FAILED_AT_S)]), r#"["n2", "n3"]"#);
     assert_eq!(doubts(&[log(FAILED_AT_S)]), r#"["n2", "n3"]"#);
+    assert_eq!(doubts(&[replica(9), DataCopy { has_later_snapshot: true, ..replica(9) }]), r#"["n3"]"#);
 }
 
 #[test]

@@ -169,6 +169,9 @@ pub struct DataCopy {
     /// Whether the server was appending each write to a log when the sidecar last saw it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub had_log: bool,
+    /// Whether the copy is a log, and the snapshot beside it may have writes from after an unnoticed `appendonly no`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_later_snapshot: bool,
     /// Whether the node has its original release, whose files need no conversion.
     pub is_original: bool,
     /// Whether the server hangs, so that the copy in its files is all that can be had.

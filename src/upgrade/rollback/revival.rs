@@ -227,6 +227,9 @@ impl Transaction {
         if self.may_have_diverged(&shard) {
             doubts.extend(copies::incomparable(revival, &chosen));
         }
+        if chosen.copy.has_later_snapshot {
+            doubts.push(chosen.node.clone());
+        }
 
         let copy = copies::describe_copy(&chosen.node, &chosen.copy, revival.began_at_ms);
         self.notice(&chosen.node, format!("the shard's master is restored from {copy}"));

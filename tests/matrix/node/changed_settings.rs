@@ -411,6 +411,49 @@ fn a_change_of_the_log_after_the_last_poll_is_followed() -> Result<()> {
 }
 
 #[test]
+fn a_snapshot_that_may_be_ahead_of_the_log_is_kept_and_reported() -> Result<()> {
+    for (commands, is_in_doubt) in [
+        (&["CONFIG SET appendonly no", "SET unlogged 1", "SAVE"][..], true),
+        (&["SAVE", "SET logged 2"], false),
+        (&["SHUTDOWN SAVE"], false),
+    ] {
+        let mut site = single("appendonly yes\n")?;
+        site.init(&[], "")?;
+        site.upgrade("start --to redis-8.0")?;
+        let server = &site.nodes[0];
+        server.ask::<()>("SET logged 1")?;
+        sleep(POLLS_TIME);
+        let sidecar = Pid::from_raw(site.sidecars[0].pid().cast_signed()).context("no process ID")?;
+        kill_process(sidecar, Signal::STOP)?;
+        // Only a shutdown closes the connection. The files' times must differ.
+        let is_running = commands.iter().all(|command| {
+            sleep(Duration::from_millis(50));
+            server.ask::<()>(command).is_ok()
+        });
+        if is_running {
+            server.crash()?;
+        }
+        let snapshot = fs::read(server.dir.join("dump.rdb"))?;
+        kill_process(sidecar, Signal::CONT)?;
+
+        let said = site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+        let kept = server.dir.join("kept-by-rollback-1");
+        if is_in_doubt {
+            ensure!(
+                said.contains("not known whether data was lost") && said.contains("a later snapshot"),
+                "{said}"
+            );
+            ensure!(said.contains(&format!("kept on n1 in {}", kept.display())), "{said}");
+            assert_eq!(fs::read(kept.join("dump.rdb"))?, snapshot);
+        } else {
+            ensure!(said.contains("Nothing was lost") && !kept.exists(), "{commands:?}: {said}");
+        }
+        assert_eq!(server.ask::<u8>("EXISTS logged")?, 1);
+    }
+    Ok(())
+}
+
+#[test]
 fn a_limit_that_may_evict_keeps_the_server_down_until_its_config_is_corrected() -> Result<()> {
     let mut site = single("appendonly yes\nmaxmemory 3mb\nmaxmemory-policy allkeys-lru\n")?;
     site.init(&[], "")?;

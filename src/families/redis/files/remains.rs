@@ -14,6 +14,9 @@ use super::{
     second_names::{Fallback, link_all},
 };
 
+/// How much earlier than a poll a file may be dated although it was written after the server's reply.
+const POLL_MARGIN: Duration = Duration::from_millis(100);
+
 /// What may be newer than the record of a stopped server's files.
 pub(crate) struct FileEvidence<'a> {
     pub config: Option<&'a ConfigFiles>,
@@ -21,8 +24,8 @@ pub(crate) struct FileEvidence<'a> {
     pub configured_name: Option<&'a [u8]>,
     pub recorded_at: Option<SystemTime>,
     pub polled: &'a PolledFiles,
-    /// Whether the server has logged a last shutdown with `appendonly no`.
-    pub has_exited_without_log: bool,
+    /// The value of `appendonly` at its last shutdown, if it has logged that.
+    pub had_log_at_exit: Option<bool>,
     /// The append-only file that it has logged as the last one that it has begun.
     pub last_part: Option<&'a str>,
 }
@@ -37,7 +40,26 @@ struct LogEvidence {
     seen_at: Option<SystemTime>,
 }
 
+/// What is known about the append-only files that a failed server has written last.
+#[derive(Default)]
+pub(crate) struct LastLog {
+    /// See [`FileEvidence::last_part`].
+    part: Option<String>,
+    /// The time after which `appendonly no` would have gone unnoticed.
+    seen_at: Option<SystemTime>,
+    /// Whether the server is known to have used them until it exited.
+    was_used_to_the_end: bool,
+}
+
 impl FileEvidence<'_> {
+    pub(crate) fn last_log(&self) -> LastLog {
+        LastLog {
+            part: self.last_part.map(str::to_owned),
+            seen_at: self.of_log().seen_at,
+            was_used_to_the_end: self.had_log_at_exit == Some(true),
+        }
+    }
+
     fn of_log(&self) -> LogEvidence {
         let config = self.config.filter(|config| config.value("appendonly").is_some());
         let configured = config.map(|config| config.is_on("appendonly"));
@@ -70,26 +92,27 @@ impl DataFiles {
             }
         }
         // The shutdown may have been that of an earlier process.
-        let has_final_snapshot = evidence.has_exited_without_log && newest.is_log_outdated(dir);
+        let has_final_snapshot = evidence.had_log_at_exit == Some(false) && newest.is_log_outdated(dir);
         newest.appends = !has_final_snapshot && newest.is_log_in_use(dir, &evidence.of_log());
         newest
     }
 
-    /// Describes the files in `dir` that have the newest data. `last_part` is the append-only file that the server has last logged.
+    /// Describes the files in `dir` that have the newest data.
     ///
     /// # Errors
     /// The directory can't be read, so its files are unknown.
-    pub fn examine(&self, dir: &Path, last_part: Option<&str>) -> Result<StoredData> {
+    pub(crate) fn examine(&self, dir: &Path, last_log: &LastLog) -> Result<StoredData> {
         for directory in [dir.to_owned(), dir.join(&self.append_dir)] {
             if directory == dir || directory.exists() {
                 fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))?;
             }
         }
         if let Some(bytes) = self.log_bytes(dir) {
-            if let Some(part) = last_part.filter(|part| !self.has_part(dir, part)) {
+            if let Some(part) = last_log.part.as_deref().filter(|part| !self.has_part(dir, part)) {
                 return Ok(StoredData::ReplacedLog { part: part.to_owned() });
             }
-            return Ok(StoredData::Log { age: age(self.appended_at(dir)), bytes });
+            let has_later_snapshot = self.may_be_ahead_of_log(dir, last_log);
+            return Ok(StoredData::Log { age: age(self.appended_at(dir)), bytes, has_later_snapshot });
         }
         let snapshot = dir.join(&self.snapshot);
         if !snapshot.try_exists().with_context(|| format!("cannot read {}", dir.display()))? {
@@ -111,6 +134,14 @@ impl DataFiles {
             None => self.appends && evidence.configured != Some(false),
         };
         is_on && self.has_log(dir) || has_later_writes
+    }
+
+    /// Returns whether the snapshot may have writes from after an `appendonly no` that nobody has noticed. An idle server leaves
+    /// the same files, so the log can't be given up for it either.
+    fn may_be_ahead_of_log(&self, dir: &Path, last_log: &LastLog) -> bool {
+        let finished_at = fs::metadata(dir.join(&self.snapshot)).and_then(|file| file.modified()).ok();
+        let is_unseen = finished_at > last_log.seen_at.and_then(|at| at.checked_sub(POLL_MARGIN));
+        is_unseen && !last_log.was_used_to_the_end && self.has_complete_snapshot(dir)
     }
 
     fn is_log_outdated(&self, dir: &Path) -> bool {
@@ -175,7 +206,7 @@ impl<'a> FileEvidence<'a> {
             configured_name: None,
             recorded_at: None,
             polled,
-            has_exited_without_log: false,
+            had_log_at_exit: None,
             last_part: None,
         }
     }
@@ -190,15 +221,15 @@ mod tests {
     #[test]
     fn a_logged_shutdown_overrides_the_last_poll_only_if_its_snapshot_is_newer() {
         let polled = &PolledFiles { used_log: Some(true), ..PolledFiles::default() };
-        for (has_exited_without_log, saved_s, appends) in
-            [(true, 3, false), (true, 1, true), (false, 3, true)]
+        for (had_log_at_exit, saved_s, appends) in
+            [(Some(false), 3, false), (Some(false), 1, true), (Some(true), 3, true), (None, 3, true)]
         {
             let dir = tempfile::tempdir().unwrap();
             for (name, at_s) in [("dump.rdb", saved_s), ("appendonly.aof", 2)] {
                 let file = fs::File::create(dir.path().join(name)).unwrap();
                 file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(at_s)).unwrap();
             }
-            let evidence = FileEvidence { has_exited_without_log, ..FileEvidence::only(polled) };
+            let evidence = FileEvidence { had_log_at_exit, ..FileEvidence::only(polled) };
             assert_eq!(DataFiles::of(&Settings::new()).newest(dir.path(), &evidence).appends, appends);
         }
     }
@@ -270,15 +301,38 @@ mod tests {
     fn a_log_counts_only_if_the_server_would_load_it() {
         let dir = tempfile::tempdir().unwrap();
         let (dir, mut files) = (dir.path(), DataFiles::of(&Settings::new()));
-        assert_eq!(files.examine(dir, None).unwrap(), StoredData::Nothing);
+        let unknown = &LastLog::default();
+        assert_eq!(files.examine(dir, unknown).unwrap(), StoredData::Nothing);
         fs::write(dir.join("appendonly.aof"), "*1\r\n").unwrap();
         fs::write(dir.join("dump.rdb"), "REDIS0009").unwrap();
-        assert!(matches!(files.examine(dir, None).unwrap(), StoredData::Snapshot { position: None, .. }));
+        assert!(matches!(files.examine(dir, unknown).unwrap(), StoredData::Snapshot { position: None, .. }));
         files.appends = true;
-        assert!(matches!(files.examine(dir, None).unwrap(), StoredData::Log { .. }));
+        assert!(matches!(files.examine(dir, unknown).unwrap(), StoredData::Log { .. }));
         let part = "appendonly.aof.2.incr.aof".to_owned();
-        assert_eq!(files.examine(dir, Some(&part)).unwrap(), StoredData::ReplacedLog { part });
-        assert!(files.examine(&dir.join("missing"), None).is_err(), "unknown is not empty");
+        let last_log = LastLog { part: Some(part.clone()), ..LastLog::default() };
+        assert_eq!(files.examine(dir, &last_log).unwrap(), StoredData::ReplacedLog { part });
+        assert!(files.examine(&dir.join("missing"), unknown).is_err(), "unknown is not empty");
+    }
+
+    #[test]
+    fn a_snapshot_may_be_ahead_only_if_it_is_later_than_every_sign_of_the_log() {
+        let now = SystemTime::now();
+        let (earlier, later) = (now - Duration::from_mins(1), now + Duration::from_mins(1));
+        for (appended_at, seen_at, was_used_to_the_end, expected) in [
+            (earlier, Some(earlier), false, true),
+            (earlier, None, false, true),
+            (later, Some(earlier), false, false),
+            (earlier, Some(later), false, false),
+            (earlier, Some(earlier), true, false),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            fs::File::create(dir.path().join("appendonly.aof")).unwrap().set_modified(appended_at).unwrap();
+            let files = DataFiles::of(&Settings::new());
+            let last_log = LastLog { part: None, seen_at, was_used_to_the_end };
+            assert!(!files.may_be_ahead_of_log(dir.path(), &last_log));
+            fs::write(dir.path().join("dump.rdb"), "REDIS0009").unwrap();
+            assert_eq!(files.may_be_ahead_of_log(dir.path(), &last_log), expected);
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use anyhow::{Result, bail, ensure};
 use segue_store::failure::StoredData;
 
 use super::{Node, record::Record, server::Server, unit_options::UnitOptions};
-use crate::files::{DataFiles, directories::Relocation};
+use crate::files::{DataFiles, LastLog, directories::Relocation};
 
 /// Where a failed server has left its data.
 struct Location {
@@ -18,7 +18,7 @@ struct Location {
     unsaved: Option<PathBuf>,
     /// The files in the last of these.
     data: DataFiles,
-    last_part: Option<String>,
+    last_log: LastLog,
 }
 
 impl Node<'_> {
@@ -30,8 +30,8 @@ impl Node<'_> {
 
     /// Describes the files of [`Self::locate_data`].
     pub(super) fn examine_data(&self, record: &Record) -> Result<StoredData> {
-        let Location { saved, unsaved, data, last_part, .. } = self.locate(record)?;
-        record.server()?.service.account.run(|| data.examine(&unsaved.unwrap_or(saved), last_part.as_deref()))
+        let Location { saved, unsaved, data, last_log, .. } = self.locate(record)?;
+        record.server()?.service.account.run(|| data.examine(&unsaved.unwrap_or(saved), &last_log))
     }
 
     /// Records the directory with the newest data, so that the next steps work on that.
@@ -94,13 +94,12 @@ impl Node<'_> {
                 .unwrap_or_else(|| recorded.clone());
             let unsaved = record.data.unsaved_dir(&saved, evidence).map(Path::to_owned);
             let data = record.data.newest(unsaved.as_ref().unwrap_or(&saved), evidence);
-            let last_part = evidence.last_part.map(str::to_owned);
             Location {
                 saved,
                 is_unproven: relocation == Some(Relocation::Unproven),
                 unsaved,
                 data,
-                last_part,
+                last_log: evidence.last_log(),
             }
         })
     }

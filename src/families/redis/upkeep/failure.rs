@@ -162,7 +162,7 @@ impl FailureControl for RedisDriver {
     }
 
     async fn examine_files(&self, clues: FileClues) -> Result<StoredData, DriverError> {
-        on_files(clues, |files, dir| files.data.examine(dir, files.last_part.as_deref())).await
+        on_files(clues, |files, dir| files.data.examine(dir, &files.last_log)).await
     }
 
     async fn keep_newer_files(&self, clues: FileClues) -> Result<Option<PathBuf>, DriverError> {

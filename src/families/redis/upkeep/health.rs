@@ -223,14 +223,14 @@ pub fn end_in(log: &str, pid: u64) -> LoggedEnd {
     LoggedEnd { end: end_after(&own_lines), successors: successors.len() }
 }
 
-/// Returns whether the `log` ends with a shutdown that has saved a snapshot, but had no append-only file to sync.
-pub fn ends_without_aof(log: &str) -> bool {
-    let Some((_, shutdown)) = log.rsplit_once("User requested shutdown") else { return false };
+/// Returns whether the server had an append-only file to sync, if the `log` ends with a shutdown that shows that.
+pub fn had_aof_at_exit(log: &str) -> Option<bool> {
+    let (_, shutdown) = log.rsplit_once("User requested shutdown")?;
     let has_exited = shutdown.lines().last().is_some_and(|line| line.contains("ready to exit"));
+    let has_synced = shutdown.contains("fsync() on the AOF");
     // Both lines have the same log level.
-    has_exited
-        && shutdown.contains("Saving the final RDB snapshot")
-        && !shutdown.contains("fsync() on the AOF")
+    let is_shown = has_synced || shutdown.contains("Saving the final RDB snapshot");
+    (has_exited && is_shown).then_some(has_synced)
 }
 
 /// Returns the name of the append-only file that the last process in the `log` has begun with its latest rewrite. Releases before
@@ -339,11 +339,11 @@ mod tests {
             "7:M 04 Jan 2027 10:00:00.000 * Saving the final RDB snapshot before exiting.\n",
             "7:M 04 Jan 2027 10:00:01.000 # Redis is now ready to exit, bye bye...\n",
         ];
-        assert!(ends_without_aof(&[request, sync, save, request, save, exit].concat()));
+        assert_eq!(had_aof_at_exit(&[request, sync, save, request, save, exit].concat()), Some(false));
+        assert_eq!(had_aof_at_exit(&[request, sync, exit].concat()), Some(true));
         let next_start = "8:M 04 Jan 2027 10:00:02.000 * Ready to accept connections\n";
-        for lines in [&[request, sync, save, exit][..], &[request, exit], &[request, save, exit, next_start]]
-        {
-            assert!(!ends_without_aof(&lines.concat()), "{lines:?}");
+        for lines in [&[request, exit][..], &[request, save, exit, next_start]] {
+            assert_eq!(had_aof_at_exit(&lines.concat()), None, "{lines:?}");
         }
     }
 

@@ -8,7 +8,7 @@ use segue_store::failure::{AlignMode, Alignment, FileClues, MemoryLimit};
 
 use super::health;
 use crate::files::{
-    ConfigFiles, DataFiles, FileEvidence, path_of, role_file,
+    ConfigFiles, DataFiles, FileEvidence, LastLog, path_of, role_file,
     vital::{self, Vitals},
 };
 
@@ -17,8 +17,7 @@ pub struct OwnFiles {
     pub dir: Option<PathBuf>,
     /// The files with the newest data.
     pub data: DataFiles,
-    /// See [`FileEvidence::last_part`].
-    pub last_part: Option<String>,
+    pub last_log: LastLog,
 }
 
 impl OwnFiles {
@@ -40,15 +39,15 @@ impl OwnFiles {
             (None, _) => None,
         };
         let logged = health::read_log(settings);
-        let last_part = logged.as_deref().and_then(health::last_aof_part);
+        let mut last_log = LastLog::default();
         if let Some(dir) = &mut dir {
             let evidence = FileEvidence {
                 config: config.as_ref().ok(),
                 configured_name: None,
                 recorded_at: *recorded_at,
                 polled,
-                has_exited_without_log: logged.as_deref().is_some_and(health::ends_without_aof),
-                last_part,
+                had_log_at_exit: logged.as_deref().and_then(health::had_aof_at_exit),
+                last_part: logged.as_deref().and_then(health::last_aof_part),
             };
             let configured = evidence.config.and_then(vital::configured_dir);
             if let Some(configured) = configured.filter(|new| data.has_continued_in(new, dir, &evidence)) {
@@ -58,8 +57,9 @@ impl OwnFiles {
                 *dir = unsaved.to_owned();
             }
             data = data.newest(dir, &evidence);
+            last_log = evidence.last_log();
         }
-        Self { config, dir, data, last_part: last_part.map(str::to_owned) }
+        Self { config, dir, data, last_log }
     }
 }
 
