@@ -48,7 +48,7 @@ codes! {
     DiskFull = "disk-full": "There is too little free space." => "Free space in `state.dir` or `data_dir`. If there is enough, lower `disk_free_bytes_min`.",
     FixedRelease = "fixed-release": "`[node]` has a fixed `release`." => "Set it to `\"auto\"` and reload.",
     ForeignOrders = "foreign-orders": "Something keeps sending `REPLICAOF` to the server." => "Pause the operator or script that does so.",
-    GateKeys = "gate-keys": "Keys differ from the master's." => "Compare them, and stop any client that writes to the replica.",
+    GateKeys = "gate-keys": "Keys differ from the master's." => "Compare them, stop any client that writes to the replica, and resync it.",
     GateLag = "gate-lag": "The replica lags behind its master." => "Wait, or raise `lag_bytes_max` if the load is always high.",
     GateLoading = "gate-loading": "The server is loading its data." => "Wait.",
     GateLosses = "gate-losses": "Content was omitted for older nodes." => "Run `segue losses` on the listed nodes. Then roll back, or accept them with `segue upgrade waive gate-losses`; with sidecars before 0.5, raise `losses_max` on every node instead.",
