@@ -127,7 +127,8 @@ fn a_snapshot_with_an_unsaved_name_is_loaded() -> Result<()> {
     sleep(SETTINGS_TIME);
     ["SET kept 1", "SAVE"].iter().try_for_each(|command| server.ask::<()>(command))?;
     server.crash()?;
-    site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+    let said = site.segue(0, "upgrade rollback --wait --timeout 3m")?;
+    ensure!(said.contains("Segue sets dbfilename new.rdb"), "{said}");
     assert_eq!(server.ask::<Option<u8>>("GET kept")?, Some(1));
     Ok(())
 }

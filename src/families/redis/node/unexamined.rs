@@ -76,12 +76,11 @@ impl Node<'_> {
             lacking
         };
         let lacking = lacking_in(&present);
-        if lacking.contains_key("dir") {
-            let (config, dir) = (server.config.display(), server.dir.display());
-            self.reporter
-                .warn(format!("Segue sets dir {dir} in {config}, because that has the server's newest data"));
-        }
         for (name, value) in lacking {
+            let (config, shown) = (server.config.display(), String::from_utf8_lossy(&value));
+            self.reporter.warn(format!(
+                "Segue sets {name} {shown} in {config}, so that the server keeps its newest data"
+            ));
             present.config.set_value(&name, &value);
         }
         server.write(&present)?;
