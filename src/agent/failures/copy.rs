@@ -72,6 +72,13 @@ impl Round<'_> {
             && absent_since_ms.is_some_and(|since_ms| since_ms < revival.began_at_ms)
     }
 
+    /// Returns whether a waiver or another hook has removed the obstacle that this node has reported. One that a failed step has left
+    /// stays until the operator resumes.
+    pub(super) fn has_cleared_obstacle(&self, revival: &Revival) -> bool {
+        let was_reported = revival.copies.get(&self.node.name).is_some_and(|copy| copy.obstacle.is_some());
+        was_reported && !revival.has_failed_copy && self.obstacle().is_none()
+    }
+
     /// After a switchover's commit, the release of the new master may arrive without being recorded.
     fn may_accept_writes(&self, own: &StoreStatus) -> bool {
         let name = &self.node.name;

@@ -248,7 +248,8 @@ impl Round<'_> {
     }
 
     async fn report_copy(&self, revival: &Revival) {
-        if self.has_described_files(revival) {
+        let is_cleared = self.has_cleared_obstacle(revival);
+        if self.has_described_files(revival) && !is_cleared {
             return;
         }
         let Ok(_no_step) = self.failures.step.try_lock() else { return };
@@ -257,7 +258,7 @@ impl Round<'_> {
         let essence = |copy: &DataCopy| {
             (copy.source, copy.position.clone(), copy.run.clone(), copy.is_current, copy.is_hung)
         };
-        if revival.copies.get(&self.node.name).map(essence) != Some(essence(&copy)) {
+        if is_cleared || revival.copies.get(&self.node.name).map(essence) != Some(essence(&copy)) {
             self.report(ServerReport::Copy { revival: revival.number, copy: Box::new(copy) }).await;
         }
     }

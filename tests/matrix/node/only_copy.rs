@@ -482,6 +482,18 @@ fn the_sample_hook_converts_the_only_copy() -> Result<()> {
 }
 
 #[test]
+fn a_waiver_during_the_pause_lets_another_hook_convert_the_files() -> Result<()> {
+    let site = upgraded_with_sample_hook(LOG, r#""sh","#)?;
+    let server = &site.nodes[0];
+    server.ask::<()>("SET kept 1")?;
+    server.crash()?;
+    assert_fails_with(site.upgrade("rollback"), &["waive only-copy if the hook converts files"])?;
+    site.segue(0, "upgrade waive only-copy")?;
+    wait_for(SYNC_TIME_MAX, || Ok(server.ask::<u8>("GET kept").ok()))?.context("the server stays down")?;
+    assert_all_run(&site, "redis-7.0")
+}
+
+#[test]
 fn no_hook_empties_a_server_that_is_down() -> Result<()> {
     for (before, refusal) in [("", "its files are unchanged"), (r#""sh","#, "start that server yourself")] {
         let site = upgraded_with_sample_hook(SAVE_POINTS, before)?;
