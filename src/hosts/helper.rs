@@ -20,7 +20,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use segue_api::assessment::Reading;
 use segue_config::host::Host;
 use segue_store::{
-    failure::{AlignMode, Alignment, MemoryLimit, PolledFiles, StoredData},
+    failure::{AlignMode, Alignment, KeepScope, MemoryLimit, PolledFiles, StoredData},
     health::LoggedEnd,
     upkeep::{Activity, KeyCount},
 };
@@ -132,7 +132,7 @@ pub enum Task {
     /// Reports how the server's process with this ID has ended.
     ExamineEnd(u64),
     /// Gives those files second names, because they may have writes that the master lacks.
-    KeepNewerFiles,
+    KeepNewerFiles(KeepScope),
     /// Kills a server that has failed, and that a stop would wait for.
     Kill,
     Stop,

@@ -41,8 +41,9 @@ const OTHERS: &[Variable] = &[
 ];
 
 /// Variables through which parts of Segue inform each other.
-const INTERNAL: [&str; 15] = [
+const INTERNAL: [&str; 16] = [
     "SEGUE_FRONT_PORT",
+    "SEGUE_HOOK_SAVED",
     "SEGUE_HOOK_SNAPSHOT",
     "SEGUE_HOOK_STORE",
     "SEGUE_IN_TEMPLATE",

@@ -22,7 +22,11 @@ pub trait FailureControl: Send + Sync {
     async fn examine_files(&self, clues: FileClues) -> Result<StoredData, DriverError>;
 
     /// Gives the data files second names in a new directory, which nothing else uses. Returns `None` if there are no files.
-    async fn keep_newer_files(&self, clues: FileClues) -> Result<Option<PathBuf>, DriverError>;
+    async fn keep_newer_files(
+        &self,
+        clues: FileClues,
+        scope: KeepScope,
+    ) -> Result<Option<PathBuf>, DriverError>;
 
     /// Has the running server save a snapshot, and waits for that.
     async fn save(&self) -> Result<(), DriverError>;
@@ -153,6 +157,16 @@ impl MemoryLimit {
 #[serde(rename_all = "kebab-case")]
 pub enum FileKind {
     Log,
+    Snapshot,
+}
+
+/// The data files that are to be kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum KeepScope {
+    /// Also those that were set aside.
+    All,
+    /// The server continues its log, so a second name for that would change with it.
     Snapshot,
 }
 

@@ -10,7 +10,8 @@ use segue_api::data::LogMark;
 use segue_store::{
     cause::DriverError,
     failure::{
-        AlignMode, Alignment, FailureControl, FileClues, LastKnown, MemoryLimit, Presence, StoredData,
+        AlignMode, Alignment, FailureControl, FileClues, KeepScope, LastKnown, MemoryLimit, Presence,
+        StoredData,
     },
     upkeep::Settings,
 };
@@ -105,7 +106,7 @@ impl FailureControl for Handle {
         })
     }
 
-    async fn keep_newer_files(&self, _: FileClues) -> Result<Option<PathBuf>, DriverError> {
+    async fn keep_newer_files(&self, _: FileClues, _: KeepScope) -> Result<Option<PathBuf>, DriverError> {
         let mut world = self.lock();
         let data = world.data_on_disk(self.node);
         world.servers[self.node].kept_files.push(data);

@@ -2,7 +2,7 @@
 
 use segue_hosts::helper::{Event, Task};
 use segue_store::{
-    failure::{FileClues, StoredData},
+    failure::{FileClues, KeepScope, StoredData},
     upkeep::Upkeep,
 };
 use segue_upgrade::transaction::Transaction;
@@ -48,7 +48,7 @@ pub async fn keep_running(
         config_file,
         ..FileClues::default()
     });
-    let directory = keep(node, upkeep, transaction, present.or_else(recorded)).await?;
+    let directory = keep(node, upkeep, transaction, present.or_else(recorded), KeepScope::All).await?;
     directory.ok_or_else(|| "the sidecar finds no data files in the server's directory".to_owned())
 }
 
@@ -58,6 +58,7 @@ pub async fn keep(
     upkeep: &dyn Upkeep,
     transaction: &Transaction,
     clues: Option<FileClues>,
+    scope: KeepScope,
 ) -> Result<Option<String>, String> {
     let mut directory = None;
     let mut note = |event| {
@@ -65,9 +66,11 @@ pub async fn keep(
             directory = Some(kept);
         }
     };
-    let kept = match on_host(node, Task::KeepNewerFiles, transaction, &mut note).await {
+    let kept = match on_host(node, Task::KeepNewerFiles(scope), transaction, &mut note).await {
         Some(kept) => kept.map(|()| directory),
-        None => upkeep.keep_newer_files(clues.ok_or(NO_RECORD)?).await.map_err(|error| error.to_string()),
+        None => {
+            upkeep.keep_newer_files(clues.ok_or(NO_RECORD)?, scope).await.map_err(|error| error.to_string())
+        }
     };
     Ok(kept?.map(|directory| directory.display().to_string()))
 }

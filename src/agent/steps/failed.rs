@@ -8,7 +8,7 @@ use segue_store::{
     cause::{Cause, StepError},
     control::DataPlan,
     driver::StoreStatus,
-    failure::{Presence, StoredData},
+    failure::{KeepScope, Presence, StoredData},
     upkeep::{Adapter, Restart, Upkeep},
 };
 use segue_upgrade::{
@@ -455,7 +455,8 @@ impl StepContext<'_> {
         run: &mut StepRun<'_>,
     ) -> Result<ServerReport, StepError> {
         let clues = self.old_store().map(|old| old.clues(self.node));
-        match files::keep(self.node, upkeep, &self.transaction, clues).await {
+        let scope = if self.is_chosen() { KeepScope::Snapshot } else { KeepScope::All };
+        match files::keep(self.node, upkeep, &self.transaction, clues, scope).await {
             Ok(directory) => Ok(ServerReport::KeptFiles(directory)),
             // The chosen server would ignore that snapshot at any restart, so that mustn't prolong the outage.
             Err(why) if self.transaction.waives(CauseCode::ONLY_COPY) || self.is_chosen() => {

@@ -10,7 +10,7 @@ use segue_config::{
 };
 use segue_hosts::{
     helper::{Event, Request, Task},
-    hooks::{CONVERT, SNAPSHOT_VARIABLE},
+    hooks::{CONVERT, SAVED_VARIABLE, SNAPSHOT_VARIABLE},
 };
 use segue_store::{
     cause::{Cause, StepError},
@@ -77,7 +77,9 @@ impl StepContext<'_> {
             Placeholder::Data if converts => CONVERT.to_owned(),
             _ => self.placeholder_value(placeholder, generation),
         };
-        let variables = Vec::from_iter(run.snapshot_name.as_deref().map(|name| (SNAPSHOT_VARIABLE, name)));
+        let mut variables =
+            Vec::from_iter(run.snapshot_name.as_deref().map(|name| (SNAPSHOT_VARIABLE, name)));
+        variables.extend((converts && self.was_stopped_with_proof(run)).then_some((SAVED_VARIABLE, "1")));
         let (output, ended) = self
             .node
             .relay

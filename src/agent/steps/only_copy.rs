@@ -71,6 +71,12 @@ impl StepContext<'_> {
             && self.data_plan(generation) == DataPlan::SetAside
     }
 
+    /// Returns whether the last process that was seen is one that the `stop` hook has ended while its files had every write.
+    pub(super) fn was_stopped_with_proof(&self, run: &StepRun<'_>) -> bool {
+        let sightings = self.node.sightings.lock();
+        !run.is_only_copy && sightings.saved_pid.is_some() && sightings.accounted_run == sightings.last_run()
+    }
+
     /// Returns `None` unless the `stop` hook runs during a pause of writes. Until its save has succeeded, such a stop can still be
     /// refused.
     pub(super) fn paused_stop<'a>(&'a self) -> Option<(&'a dyn Upkeep, Restart<'a>)> {

@@ -446,6 +446,7 @@ fn a_snapshot_that_may_be_ahead_of_the_log_is_kept_and_reported() -> Result<()> 
             );
             ensure!(said.contains(&format!("kept on n1 in {}", kept.display())), "{said}");
             assert_eq!(fs::read(kept.join("dump.rdb"))?, snapshot);
+            ensure!(!kept.join(LOG_DIRECTORY).exists(), "the server's own log has a second name");
         } else {
             ensure!(said.contains("Nothing was lost") && !kept.exists(), "{commands:?}: {said}");
         }

@@ -10,6 +10,7 @@ mod only_copy;
 mod outside;
 mod probe;
 mod reader;
+mod snapshot_or_log;
 
 use std::{
     fs,

@@ -163,8 +163,9 @@ impl DataFiles {
         saved_at.is_ok_and(|saved_at| saved_at >= self.appended_at(dir))
     }
 
-    /// Returns whether the snapshot was begun after the last write to the append-only files. One that was merely finished later
-    /// lacks the writes that arrived while it was being saved, which only a replica can get back.
+    /// Returns whether the snapshot's file was created after the last write to the append-only files. One that was merely finished
+    /// later lacks the writes that arrived while it was being saved. This is [no proof](super::FinalSave::Unknown) for a background
+    /// save.
     pub(crate) fn has_complete_snapshot(&self, dir: &Path) -> bool {
         let begun_at = fs::metadata(dir.join(&self.snapshot)).and_then(|file| file.created());
         self.has_fresh_snapshot(dir) && begun_at.ok().is_none_or(|begun_at| begun_at >= self.appended_at(dir))

@@ -41,5 +41,5 @@ pub use data::{DataFiles, written_bytes};
 pub use fit::fit_nodes;
 pub use grammar::{Word, bytes_of, join, path_of, split};
 pub use module_files::ModuleFiles;
-pub use refit::{Fitted, Refit, link_or_copy, verify_snapshot};
+pub use refit::{FinalSave, Fitted, Refit, link_or_copy, verify_snapshot};
 pub(crate) use remains::{FileEvidence, LastLog};

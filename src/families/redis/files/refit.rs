@@ -18,7 +18,10 @@ use segue_core::{LossPolicy, Release};
 use segue_hosts::helper::Reporter;
 use segue_ops::Event;
 use segue_redis::aof::{self, Layout};
-use segue_store::upkeep::{Activity, Work};
+use segue_store::{
+    failure::KeepScope,
+    upkeep::{Activity, Work},
+};
 use tempfile::TempPath;
 
 use super::{
@@ -44,6 +47,17 @@ pub enum Fitted {
     Empty(String),
 }
 
+/// What is known about the snapshot beside a server's append-only files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FinalSave {
+    /// The stop has saved it, and no write could follow.
+    Done,
+    /// The stop has saved none.
+    Skipped,
+    /// It may be from a background save. That creates its file some time after the fork, so it may lack writes that look older.
+    Unknown,
+}
+
 impl Refit<'_> {
     /// Prepares a server that can resync. Its master may fail first, so the files that it will load are converted if that is
     /// lossless. All other files that it can't load are set aside. With `uses_snapshot`, the server starts from an up-to-date snapshot even if AOF is enabled.
@@ -55,7 +69,8 @@ impl Refit<'_> {
         let log = files.append_only(dir);
         let needs_log = files.appends && !(uses_snapshot && files.has_fresh_snapshot(dir));
         let keeps_log = !log.is_empty() && self.finds_log(needs_log) && self.keep_log(needs_log)?;
-        if needs_log && !keeps_log && !log.is_empty() && self.for_only_copy(false, None).is_ok() {
+        // Its master has any writes that the snapshot lacks.
+        if needs_log && !keeps_log && !log.is_empty() && self.for_only_copy(FinalSave::Done, None).is_ok() {
             return self.convert_or_drop_snapshot().map(|_| Fitted::Readable);
         }
         self.reporter.check()?;
@@ -75,37 +90,65 @@ impl Refit<'_> {
     }
 
     /// Prepares a server that has the only copy of its data. Append-only files that it can't load are replaced with a copy of the
-    /// snapshot, which every release accepts as an AOF. They are converted instead if the snapshot is outdated, or if
-    /// `skipped_save` indicates that none was saved at the stop. Content may be omitted only if there is a name under which to keep
-    /// the `original` snapshot.
+    /// snapshot, which every release accepts as an AOF. They are converted instead unless that is known to have all of their writes.
+    /// Content may be omitted only if there is a name under which to keep the `original` snapshot.
     ///
     /// # Errors
     /// Fails if the server would lose data. In that case, no files have been set aside.
-    pub fn for_only_copy(&self, skipped_save: bool, original: Option<&Path>) -> Result<()> {
-        let Judge { dir, files, release, .. } = &self.judge;
-        let log = files.append_only(dir);
-        if files.appends && !log.is_empty() && self.finds_log(true) {
-            let Some(conversion) = self.plan_log()?.conversions.pop() else {
-                return self.convert_or_drop_snapshot().map(drop);
-            };
-            if conversion.only_unwraps {
-                self.convert_log(&conversion)
-                    .context("it would drop the transactions in its append-only files")?;
-                return self.convert_or_drop_snapshot().map(drop);
-            } else if skipped_save || !files.has_complete_snapshot(dir) {
-                return self
-                    .rewrite_log(&conversion, &self.parts_in_place(), original.is_some())
-                    .context("its append-only files can't be converted");
-            }
-        } else if files.appends && !log.is_empty() && !files.has_complete_snapshot(dir) {
-            return self.join_log(original.is_some()).context("its append-only files can't be converted");
+    pub fn for_only_copy(&self, save: FinalSave, original: Option<&Path>) -> Result<()> {
+        let Judge { dir, files, .. } = &self.judge;
+        if !files.appends || !files.has_log(dir) {
+            return self.use_snapshot(original, None);
         }
+        let in_place = if self.finds_log(true) {
+            match self.plan_log()?.conversions.pop() {
+                None => return self.convert_or_drop_snapshot().map(drop),
+                Some(conversion) if conversion.only_unwraps => {
+                    self.convert_log(&conversion)
+                        .context("it would drop the transactions in its append-only files")?;
+                    return self.convert_or_drop_snapshot().map(drop);
+                }
+                conversion => conversion,
+            }
+        } else {
+            None
+        };
+        let may_be_complete = save != FinalSave::Skipped && files.has_complete_snapshot(dir);
+        if may_be_complete && (save == FinalSave::Done || files.has_much_later_snapshot(dir)) {
+            return self.use_snapshot(original, None);
+        }
+        let converted = match in_place {
+            Some(conversion) => self.rewrite_log(&conversion, &self.parts_in_place(), original.is_some()),
+            None => self.join_log(original.is_some()),
+        };
+        match converted.context("its append-only files can't be converted") {
+            // They may have writes of content that has been deleted since.
+            Err(why) if may_be_complete => {
+                self.reporter.check()?;
+                self.use_snapshot(original, Some(&why))
+            }
+            converted => converted,
+        }
+    }
+
+    /// Has the server start from its snapshot. With a `log_failure`, the append-only files may be newer, and are kept.
+    fn use_snapshot(&self, original: Option<&Path>, log_failure: Option<&anyhow::Error>) -> Result<()> {
+        let Judge { dir, files, release, .. } = &self.judge;
         ensure!(
-            if files.appends { files.has_complete_snapshot(dir) } else { dir.join(&files.snapshot).exists() },
+            dir.join(&files.snapshot).exists(),
             "the server has not saved a snapshot when it stopped, and {release} has nothing else to load"
         );
         for conversion in self.plan_snapshot()?.conversions {
             self.convert_snapshot(&conversion, original).context("its snapshot can't be converted")?;
+        }
+        if let Some(why) = log_failure
+            && let Some(kept) = files.keep(dir, KeepScope::All)?
+        {
+            self.reporter.warn(format!(
+                "the server starts from its snapshot, because {why:#}; unless it saved that at its shutdown, its very last writes may \
+                 only be in the append-only files in {}",
+                kept.display()
+            ));
         }
         if files.appends { files.rebuild_log(dir) } else { Ok(()) }
     }
@@ -115,14 +158,14 @@ impl Refit<'_> {
     ///
     /// # Errors
     /// Fails if the server might lose data.
-    pub(crate) fn for_only_copy_of_either_kind(&self) -> Result<()> {
+    pub(crate) fn for_only_copy_of_either_kind(&self, save: FinalSave) -> Result<()> {
         let Judge { dir, files, .. } = &self.judge;
         if files.has_complete_snapshot(dir) {
             for conversion in self.plan_snapshot()?.conversions {
                 self.convert_snapshot(&conversion, None).context("its snapshot can't be converted")?;
             }
         }
-        self.for_only_copy(false, None)
+        self.for_only_copy(save, None)
     }
 
     /// Returns whether a running server's append-only files would do without a snapshot. They may contain past writes that the next
@@ -254,7 +297,7 @@ impl Refit<'_> {
             converted.push((temporary, output));
         }
         if !omissions.is_empty()
-            && let Some(kept) = self.judge.files.keep(&self.judge.dir)?
+            && let Some(kept) = self.judge.files.keep(&self.judge.dir, KeepScope::All)?
         {
             self.reporter.note(format!("the original files are kept in {}", kept.display()));
             self.reporter.newer_files(kept);

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use segue_store::failure::{PolledFiles, StoredData};
+use segue_store::failure::{KeepScope, PolledFiles, StoredData};
 
 use super::{
     ConfigFiles, DataFiles, header, path_of,
@@ -16,6 +16,9 @@ use super::{
 
 /// How much earlier than a poll a file may be dated although it was written after the server's reply.
 const POLL_MARGIN: Duration = Duration::from_millis(100);
+
+/// How long after its fork a background save has begun to write, even on a busy host.
+const FORK_LAG_MAX: Duration = Duration::from_secs(5);
 
 /// What may be newer than the record of a stopped server's files.
 pub(crate) struct FileEvidence<'a> {
@@ -144,6 +147,11 @@ impl DataFiles {
         is_unseen && !last_log.was_used_to_the_end && self.has_complete_snapshot(dir)
     }
 
+    /// Returns whether the snapshot has every write in the append-only files, even if it was saved in the background.
+    pub(super) fn has_much_later_snapshot(&self, dir: &Path) -> bool {
+        saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > self.appended_at(dir) + FORK_LAG_MAX)
+    }
+
     fn is_log_outdated(&self, dir: &Path) -> bool {
         // A conversion preserves the time in the snapshot's header.
         saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > self.appended_at(dir))
@@ -168,12 +176,13 @@ impl DataFiles {
         saved_at(&dir.join(name)).ok() > saved_at(&dir.join(&self.snapshot)).ok()
     }
 
-    /// Gives all data files, including those that were set aside, second names in a new directory, and returns that.
+    /// Gives data files second names in a new directory, and returns that.
     ///
     /// # Errors
     /// A file can be neither linked nor copied.
-    pub fn keep(&self, dir: &Path) -> Result<Option<PathBuf>> {
+    pub fn keep(&self, dir: &Path, scope: KeepScope) -> Result<Option<PathBuf>> {
         let mut names = self.all(dir);
+        names.retain(|name| scope == KeepScope::All || *name == self.snapshot);
         // Whatever else is in the snapshot's place must not prevent the log from being kept.
         names.retain(|name| *name != self.nodes && !dir.join(name).is_dir());
         if names.is_empty() {
@@ -336,6 +345,18 @@ mod tests {
     }
 
     #[test]
+    fn only_the_header_shows_that_a_snapshot_is_much_later_than_the_log() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("dump.rdb"), b"REDIS0009\xfa\x05ctime\xc2\x07\0\0\0").unwrap();
+        let log = fs::File::create(dir.path().join("appendonly.aof")).unwrap();
+        let saved_at = SystemTime::UNIX_EPOCH + Duration::from_millis(7999);
+        for (lag, expected) in [(FORK_LAG_MAX, false), (FORK_LAG_MAX + Duration::from_millis(1), true)] {
+            log.set_modified(saved_at - lag).unwrap();
+            assert_eq!(DataFiles::of(&Settings::new()).has_much_later_snapshot(dir.path()), expected);
+        }
+    }
+
+    #[test]
     fn the_modification_time_counts_only_within_the_second_in_the_header() {
         let at = |ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms);
         let snapshot = tempfile::NamedTempFile::new().unwrap();
@@ -351,7 +372,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("dump.rdb")).unwrap();
         fs::write(dir.path().join("appendonly.aof"), "*1\r\n").unwrap();
-        let kept = DataFiles::of(&Settings::new()).keep(dir.path()).unwrap().unwrap();
+        let kept = DataFiles::of(&Settings::new()).keep(dir.path(), KeepScope::All).unwrap().unwrap();
         assert!(kept.join("appendonly.aof").is_file());
     }
 
@@ -359,12 +380,12 @@ mod tests {
     fn kept_files_survive_the_clean_up_and_a_later_rollback() {
         let dir = tempfile::tempdir().unwrap();
         let (dir, files) = (dir.path(), DataFiles::of(&Settings::new()));
-        assert_eq!(files.keep(dir).unwrap(), None);
+        assert_eq!(files.keep(dir, KeepScope::All).unwrap(), None);
         fs::write(dir.join("dump.rdb"), "first").unwrap();
-        let first = files.keep(dir).unwrap().unwrap();
+        let first = files.keep(dir, KeepScope::All).unwrap().unwrap();
         files.set_aside(dir, std::slice::from_ref(&files.snapshot)).unwrap();
         fs::write(dir.join("dump.rdb"), "second").unwrap();
-        let second = files.keep(dir).unwrap().unwrap();
+        let second = files.keep(dir, KeepScope::All).unwrap().unwrap();
         files.clear_aside(dir).unwrap();
 
         let read = |file: PathBuf| fs::read_to_string(file).unwrap();

@@ -1,7 +1,7 @@
 //! The tasks for a server that has failed. They rely on the upgrade's record, and send the server no command.
 
 use anyhow::Result;
-use segue_store::switchover::parking_address;
+use segue_store::{failure::KeepScope, switchover::parking_address};
 
 use super::{Node, left_log, server::Server};
 use crate::upkeep::health;
@@ -20,7 +20,7 @@ impl Node<'_> {
         Ok(())
     }
 
-    pub(super) async fn keep_newer_files(&self) -> Result<()> {
+    pub(super) async fn keep_newer_files(&self, scope: KeepScope) -> Result<()> {
         let (Server { service, .. }, (dir, data)) = match self.stored_record()? {
             Some(record) => (record.server()?.clone(), self.locate_data(&record)?),
             // An election may follow the upgrade's end, after which nothing would remove a new record.
@@ -29,7 +29,7 @@ impl Node<'_> {
                 (running.server.clone(), (running.server.dir.clone(), running.data()))
             }
         };
-        if let Some(kept) = service.account.run(|| data.keep(&dir))? {
+        if let Some(kept) = service.account.run(|| data.keep(&dir, scope))? {
             self.reporter.newer_files(kept);
         }
         Ok(())

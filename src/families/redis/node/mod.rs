@@ -75,7 +75,7 @@ use segue_store::{control::StartRole, driver::ConnectOptions, failure::AlignMode
 use crate::{
     connection::pool,
     files::{
-        DataFiles, Fitted, ModuleFiles, Refit, fit_nodes,
+        DataFiles, FinalSave, Fitted, ModuleFiles, Refit, fit_nodes,
         judge::{Judge, Modules},
     },
 };
@@ -155,7 +155,7 @@ pub async fn run(
         Task::Withdraw => node.withdraw().await,
         Task::ExamineFiles => node.examine_files().await,
         Task::ExamineEnd(pid) => node.examine_end(pid).await,
-        Task::KeepNewerFiles => node.keep_newer_files().await,
+        Task::KeepNewerFiles(scope) => node.keep_newer_files(scope).await,
         Task::Kill => node.keeping_down(node.kill()).await,
         Task::Depose => node.depose().await,
         Task::Stop => node.keeping_down(node.stop()).await,
@@ -592,7 +592,14 @@ impl Node<'_> {
                 self.check_room_for_files(record)?;
             }
             let original = self.request.accepts_losses.then(|| record.data.unused_original(dir));
-            let fitted = service.account.run(|| refit.for_only_copy(record.skips_save, original.as_deref()));
+            let save = if record.skips_save {
+                FinalSave::Skipped
+            } else if record.is_prepared && !self.request.is_only_copy {
+                FinalSave::Done
+            } else {
+                FinalSave::Unknown
+            };
+            let fitted = service.account.run(|| refit.for_only_copy(save, original.as_deref()));
             return fitted
                 .map_err(|why| anyhow!("the master would start empty, because {why:#}; its data is intact"));
         }

@@ -16,7 +16,7 @@ use segue_hosts::{
     account::Account,
     command,
     helper::Reporter,
-    hooks::{CONVERT, SNAPSHOT_VARIABLE, STORE_VARIABLE},
+    hooks::{CONVERT, SAVED_VARIABLE, SNAPSHOT_VARIABLE, STORE_VARIABLE},
     packages::Packages,
     process::{Process, is_listened_at},
     supervisor::Entry,
@@ -35,7 +35,7 @@ use super::{
 use crate::{
     connection::Connection,
     files::{
-        ConfigFiles, DataFiles, Fitted, Refit,
+        ConfigFiles, DataFiles, FinalSave, Fitted, Refit,
         judge::{Judge, Modules},
         verify_snapshot,
         vital::{self, Vitals},
@@ -296,7 +296,8 @@ fn convert_only_copy(release: &Release, dir: &Path) -> Result<()> {
     }
     data.appends = !data.append_only(dir).is_empty();
     let refit = refit(release, dir, data, &reporter);
-    Account::own().run(|| refit.for_only_copy_of_either_kind()).map_err(|why| {
+    let save = if env::var_os(SAVED_VARIABLE).is_some() { FinalSave::Done } else { FinalSave::Unknown };
+    Account::own().run(|| refit.for_only_copy_of_either_kind(save)).map_err(|why| {
         anyhow!("the master would start empty, because {why:#}; its files are unchanged, so start it with its last release again")
     })
 }

@@ -14,7 +14,8 @@ use segue_hosts::process::Process;
 use segue_store::{
     driver::DriverError,
     failure::{
-        AlignMode, Alignment, FailureControl, FileClues, LastKnown, MemoryLimit, Presence, StoredData,
+        AlignMode, Alignment, FailureControl, FileClues, KeepScope, LastKnown, MemoryLimit, Presence,
+        StoredData,
     },
     upkeep::Settings,
 };
@@ -165,8 +166,12 @@ impl FailureControl for RedisDriver {
         on_files(clues, |files, dir| files.data.examine(dir, &files.last_log)).await
     }
 
-    async fn keep_newer_files(&self, clues: FileClues) -> Result<Option<PathBuf>, DriverError> {
-        on_files(clues, |files, dir| files.data.keep(dir)).await
+    async fn keep_newer_files(
+        &self,
+        clues: FileClues,
+        scope: KeepScope,
+    ) -> Result<Option<PathBuf>, DriverError> {
+        on_files(clues, move |files, dir| files.data.keep(dir, scope)).await
     }
 
     async fn save(&self) -> Result<(), DriverError> {
@@ -265,7 +270,7 @@ fn presence_after(error: &StoreError) -> Presence {
 
 async fn on_files<T: Send + 'static>(
     clues: FileClues,
-    work: fn(&OwnFiles, &Path) -> anyhow::Result<T>,
+    work: impl FnOnce(&OwnFiles, &Path) -> anyhow::Result<T> + Send + 'static,
 ) -> Result<T, DriverError> {
     let locate_and_work = move || {
         let files = OwnFiles::locate(&clues);

@@ -1,0 +1,66 @@
+//! Tests which of its files a failed server starts from, if its snapshot looks later than its append-only files.
+
+use std::time::Duration;
+
+use segue_lab::workspace;
+
+use super::*;
+
+const NEW: &str = "redis-8.0";
+
+/// Returns a single server whose append-only files `old` can't load as they are.
+fn upgraded(old: &'static str, has_hook: bool) -> Result<Site> {
+    let mut site = site(&[old, NEW], 1, "appendonly yes\nsave 3600 1\n")?;
+    site.start(old, &[])?;
+    if has_hook {
+        let (script, dir) = (workspace().join("config/hooks/set-aside.sh"), &site.nodes[0].dir);
+        let hook = format!(r#"set_aside=[{script:?},"{{data}}","{{release}}",{dir:?}]"#);
+        site.init(&["--hook", &hook], "restart_master_within = \"60s\"")?;
+    } else {
+        site.init(&[], "")?;
+    }
+    site.upgrade("start --to redis-8.0")?;
+    site.nodes[0].rewrite_files()?;
+    Ok(site)
+}
+
+fn setups() -> impl Iterator<Item = (&'static str, bool)> {
+    ["redis-6.2", "redis-7.0"].into_iter().flat_map(|old| [(old, false), (old, true)])
+}
+
+#[test]
+fn a_write_right_after_the_fork_of_a_save_is_not_lost() -> Result<()> {
+    for (old, has_hook) in setups() {
+        let site = upgraded(old, has_hook)?;
+        let server = &site.nodes[0];
+        ["SET early 1", "SAVE", "SET late 1"].iter().try_for_each(|command| server.ask::<()>(command))?;
+        server.crash()?;
+        // The log gets the time that it has if the saving process is slow to create its file.
+        let snapshot = fs::metadata(server.dir.join("dump.rdb"))?;
+        let appended_at = snapshot.created().or_else(|_| snapshot.modified())? - Duration::from_millis(1);
+        for part in fs::read_dir(server.dir.join("appendonlydir"))? {
+            fs::File::open(part?.path())?.set_modified(appended_at)?;
+        }
+        site.upgrade("rollback")?;
+        assert_all_run(&site, old)?;
+        assert_eq!(server.ask::<u8>("EXISTS early late")?, 2, "{old}, hook: {has_hook}");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_snapshot_replaces_a_log_that_has_writes_of_deleted_content() -> Result<()> {
+    for (old, has_hook) in setups() {
+        let site = upgraded(old, has_hook)?;
+        let server = &site.nodes[0];
+        for command in ["SET kept 1", "HSETEX session EX 9999 FIELDS 1 field value", "DEL session", "SAVE"] {
+            server.ask::<()>(command)?;
+        }
+        server.crash()?;
+        let said = site.upgrade("rollback")?;
+        ensure!(said.contains("may only be in the append-only files in"), "{old}, hook: {has_hook}: {said}");
+        assert_all_run(&site, old)?;
+        assert_eq!(server.ask::<u8>("EXISTS kept")?, 1);
+    }
+    Ok(())
+}
