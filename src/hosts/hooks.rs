@@ -20,7 +20,7 @@ pub const MASTER_MOVED: &str = "master-moved";
 pub const STORE_VARIABLE: &str = "SEGUE_HOOK_STORE";
 /// The variable that gives the sample `set_aside` hook the file name of the only copy's snapshot.
 pub const SNAPSHOT_VARIABLE: &str = "SEGUE_HOOK_SNAPSHOT";
-/// The variable that is set for that hook if the server was stopped with proof that its files have every write.
+/// The variable that is set for that hook if the server has logged no write after its last save.
 pub const SAVED_VARIABLE: &str = "SEGUE_HOOK_SAVED";
 /// The value of `{data}` that tells the sample `set_aside` hook that its server has the only copy of the data. No other hook gets it.
 pub const CONVERT: &str = "convert";

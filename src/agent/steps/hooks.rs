@@ -79,7 +79,7 @@ impl StepContext<'_> {
         };
         let mut variables =
             Vec::from_iter(run.snapshot_name.as_deref().map(|name| (SNAPSHOT_VARIABLE, name)));
-        variables.extend((converts && self.was_stopped_with_proof(run)).then_some((SAVED_VARIABLE, "1")));
+        variables.extend((converts && self.has_final_save(run)).then_some((SAVED_VARIABLE, "1")));
         let (output, ended) = self
             .node
             .relay

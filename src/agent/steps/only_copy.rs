@@ -11,6 +11,7 @@ use segue_hosts::helper::Task;
 use segue_store::{
     cause::{Cause, StepError},
     control::DataPlan,
+    failure::FileKind,
     finding::Finding,
     upkeep::{Adapter, Restart, Upkeep},
 };
@@ -71,10 +72,13 @@ impl StepContext<'_> {
             && self.data_plan(generation) == DataPlan::SetAside
     }
 
-    /// Returns whether the last process that was seen is one that the `stop` hook has ended while its files had every write.
-    pub(super) fn was_stopped_with_proof(&self, run: &StepRun<'_>) -> bool {
+    /// Returns whether a revival has chosen the snapshot, or the `stop` hook has ended the last process while its files had every write.
+    pub(super) fn has_final_save(&self, run: &StepRun<'_>) -> bool {
+        if run.is_only_copy {
+            return self.chosen_files() == Some(FileKind::Snapshot);
+        }
         let sightings = self.node.sightings.lock();
-        !run.is_only_copy && sightings.saved_pid.is_some() && sightings.accounted_run == sightings.last_run()
+        sightings.saved_pid.is_some() && sightings.accounted_run == sightings.last_run()
     }
 
     /// Returns `None` unless the `stop` hook runs during a pause of writes. Until its save has succeeded, such a stop can still be

@@ -120,7 +120,7 @@ impl StepContext<'_> {
     }
 
     /// Returns the files for which a revival has chosen this node's copy, unless the server may as well load the other kind.
-    fn chosen_files(&self) -> Option<FileKind> {
+    pub(super) fn chosen_files(&self) -> Option<FileKind> {
         let revival = self.transaction.revival_of(&self.node.name).filter(|_| self.is_chosen())?;
         let ChosenCopy { copy, .. } = revival.chosen.as_ref()?;
         match copy.source {

@@ -1,6 +1,6 @@
 //! Tests which of its files a failed server starts from, if its snapshot looks later than its append-only files.
 
-use std::time::Duration;
+use std::{process::Command, time::Duration};
 
 use segue_lab::workspace;
 
@@ -44,6 +44,24 @@ fn a_write_right_after_the_fork_of_a_save_is_not_lost() -> Result<()> {
         site.upgrade("rollback")?;
         assert_all_run(&site, old)?;
         assert_eq!(server.ask::<u8>("EXISTS early late")?, 2, "{old}, hook: {has_hook}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_converted_leftover_does_not_look_newer_than_the_snapshot() -> Result<()> {
+    let site = upgraded("redis-7.0", false)?;
+    let server = &site.nodes[0];
+    ["CONFIG SET appendonly no", "SET late 1", "SAVE"]
+        .iter()
+        .try_for_each(|command| server.ask::<()>(command))?;
+    server.crash()?;
+    let mut hook = Command::new(env!("CARGO_BIN_EXE_segue"));
+    ensure!(hook.args(["hook", "set-aside", "convert", "redis-7.0"]).arg(&server.dir).status()?.success());
+    let saved_at = fs::metadata(server.dir.join("dump.rdb"))?.modified()?;
+    for part in fs::read_dir(server.dir.join("appendonlydir"))? {
+        let part = part?;
+        ensure!(part.metadata()?.modified()? <= saved_at, "{}", part.path().display());
     }
     Ok(())
 }

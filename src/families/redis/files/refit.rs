@@ -50,7 +50,7 @@ pub enum Fitted {
 /// What is known about the snapshot beside a server's append-only files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FinalSave {
-    /// The stop has saved it, and no write could follow.
+    /// No write has followed it in the log.
     Done,
     /// The stop has saved none.
     Skipped,
@@ -288,12 +288,15 @@ impl Refit<'_> {
         may_lose: bool,
     ) -> Result<()> {
         let loss = if may_lose { LossPolicy::Degrade } else { LossPolicy::Refuse };
+        let appended_at = self.judge.files.appended_at(&self.judge.dir);
         let (mut converted, mut omissions) = (Vec::new(), Vec::new());
         for (input, output) in parts {
             let temporary = temporary_beside(output)?;
             let options = convert::Options { loss, ..self.judge.options(conversion, input, &temporary) };
             omissions
                 .extend(run(&options, self.reporter)?.losses.of_data().map(|loss| format!("omitted {loss}")));
+            // A leftover must not come to look newer than the snapshot.
+            fs::File::open(&temporary)?.set_modified(appended_at)?;
             converted.push((temporary, output));
         }
         if !omissions.is_empty()
