@@ -191,7 +191,7 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
         let nodes = names(in_doubt);
         reasons.push((
             DataLoss::Unknown,
-            format!("{nodes} may have had writes that never reached the present master"),
+            format!("{nodes} may have had writes that the present master lacks"),
         ));
     }
     reasons

@@ -21,7 +21,7 @@ pub trait FailureControl: Send + Sync {
     /// Describes the files that have the server's newest data.
     async fn examine_files(&self, clues: FileClues) -> Result<StoredData, DriverError>;
 
-    /// Gives the data files second names in a new directory, which nothing else uses. Returns `None` if there are no files.
+    /// Gives data files second names in a directory that nothing else uses, and returns that. Returns `None` if there are no such files.
     async fn keep_newer_files(
         &self,
         clues: FileClues,
@@ -168,6 +168,8 @@ pub enum KeepScope {
     All,
     /// The server continues its log, so a second name for that would change with it.
     Snapshot,
+    /// The log that a conversion has replaced since the server's last write. The conversion has kept it, so it is only looked up.
+    ReplacedLog,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -106,7 +106,11 @@ impl FailureControl for Handle {
         })
     }
 
-    async fn keep_newer_files(&self, _: FileClues, _: KeepScope) -> Result<Option<PathBuf>, DriverError> {
+    async fn keep_newer_files(&self, _: FileClues, scope: KeepScope) -> Result<Option<PathBuf>, DriverError> {
+        // Every log of the model can be converted.
+        if scope == KeepScope::ReplacedLog {
+            return Ok(None);
+        }
         let mut world = self.lock();
         let data = world.data_on_disk(self.node);
         world.servers[self.node].kept_files.push(data);

@@ -433,14 +433,35 @@ impl StepContext<'_> {
             None => self.try_to_keep_files(upkeep, run).await?,
         };
         run.kept_files = Some(report.clone());
-        if !failures::report_server(self.node, self.mesh, &self.transaction, report).await {
-            return Err(StepError::waits(
-                CauseCode::AWAITING_MESH,
-                "the other sidecars don't know of the kept files yet",
-            ));
-        }
+        self.report_kept_files(report).await?;
         run.may_be_ahead = false;
         Ok(())
+    }
+
+    async fn report_kept_files(&self, report: ServerReport) -> Result<(), StepError> {
+        if failures::report_server(self.node, self.mesh, &self.transaction, report).await {
+            return Ok(());
+        }
+        Err(StepError::waits(CauseCode::AWAITING_MESH, "the other sidecars don't know of the kept files yet"))
+    }
+
+    /// Reports a failed server's log that has given way to a snapshot which may lack its last writes. The evidence is on the disk,
+    /// so it covers the sample hook too, and survives a restart of the sidecar.
+    pub(super) async fn report_replaced_log(&self, run: &StepRun<'_>) -> Result<(), StepError> {
+        let Some(upkeep) = self.node.upkeep().filter(|_| self.repairs_servers()) else { return Ok(()) };
+        let old = self.old_store();
+        let is_own_stop = old.as_ref().is_some_and(|old| old.is_stopped_in(&self.transaction));
+        // A master's own stop has saved after its last write, or has left a log that can be converted.
+        let lacks_proof = run.is_only_copy || self.has_only_copy() && !is_own_stop;
+        if !lacks_proof {
+            return Ok(());
+        }
+        let clues = old.map(|old| old.clues(self.node));
+        match files::keep(self.node, upkeep, &self.transaction, clues, KeepScope::ReplacedLog).await {
+            Ok(directory @ Some(_)) => self.report_kept_files(ServerReport::KeptFiles(directory)).await,
+            // Files that can't be reached couldn't be examined either, which has put the result in doubt.
+            Ok(None) | Err(_) => Ok(()),
+        }
     }
 
     fn has_later_snapshot(&self) -> bool {

@@ -43,7 +43,8 @@ impl StepContext<'_> {
             self.align_before_conversion(run).await;
         }
         self.run_once(&self.upgrade.hooks.set_aside, run).await?;
-        self.report_omissions(run).await
+        self.report_omissions(run).await?;
+        self.report_replaced_log(run).await
     }
 
     pub(super) async fn start_store(&self, run: &mut StepRun<'_>) -> Result<(), StepError> {

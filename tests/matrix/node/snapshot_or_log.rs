@@ -1,6 +1,6 @@
 //! Tests which of its files a failed server starts from, if its snapshot looks later than its append-only files.
 
-use std::{process::Command, time::Duration};
+use std::{process::Command, thread, time::Duration};
 
 use segue_lab::workspace;
 
@@ -74,9 +74,14 @@ fn the_snapshot_replaces_a_log_that_has_writes_of_deleted_content() -> Result<()
         for command in ["SET kept 1", "HSETEX session EX 9999 FIELDS 1 field value", "DEL session", "SAVE"] {
             server.ask::<()>(command)?;
         }
+        // Once the sidecar has polled, the snapshot alone raises no doubt.
+        thread::sleep(Duration::from_secs(3));
         server.crash()?;
         let said = site.upgrade("rollback")?;
-        ensure!(said.contains("may only be in the append-only files in"), "{old}, hook: {has_hook}: {said}");
+        let kept = server.dir.join("kept-by-rollback-1");
+        let (_, result) = said.split_once("It is not known whether data was lost").with_context(|| said.clone())?;
+        ensure!(result.contains(&*kept.to_string_lossy()), "{old}, hook: {has_hook}: {said}");
+        ensure!(kept.join("appendonlydir").exists(), "{old}, hook: {has_hook}: {said}");
         assert_all_run(&site, old)?;
         assert_eq!(server.ask::<u8>("EXISTS kept")?, 1);
     }

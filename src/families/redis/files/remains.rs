@@ -14,6 +14,9 @@ use super::{
     second_names::{Fallback, link_all},
 };
 
+/// The start of the name of a directory with files that may have newer writes.
+const KEPT_PREFIX: &str = "kept-by-rollback";
+
 /// How much earlier than a poll a file may be dated although it was written after the server's reply.
 const POLL_MARGIN: Duration = Duration::from_millis(100);
 
@@ -176,21 +179,37 @@ impl DataFiles {
         saved_at(&dir.join(name)).ok() > saved_at(&dir.join(&self.snapshot)).ok()
     }
 
-    /// Gives data files second names in a new directory, and returns that.
+    /// Gives data files second names in a directory of their own, and returns that.
     ///
     /// # Errors
     /// A file can be neither linked nor copied.
     pub fn keep(&self, dir: &Path, scope: KeepScope) -> Result<Option<PathBuf>> {
         let mut names = self.all(dir);
-        names.retain(|name| scope == KeepScope::All || *name == self.snapshot);
+        match scope {
+            KeepScope::All => {}
+            KeepScope::Snapshot => names.retain(|name| *name == self.snapshot),
+            KeepScope::ReplacedLog => return Ok(self.replaced_log(dir)),
+        }
         // Whatever else is in the snapshot's place must not prevent the log from being kept.
         names.retain(|name| *name != self.nodes && !dir.join(name).is_dir());
         if names.is_empty() {
             return Ok(None);
         }
-        let kept = link_all(dir, &names, "kept-by-rollback", Fallback::Copy)
+        let kept = link_all(dir, &names, KEPT_PREFIX, Fallback::Copy)
             .with_context(|| format!("cannot link or copy the files in {}", dir.display()))?;
         Ok(Some(kept))
+    }
+
+    /// Returns the latest directory in which a log was kept after the last write to the present one.
+    fn replaced_log(&self, dir: &Path) -> Option<PathBuf> {
+        let appended_at = self.has_log(dir).then(|| self.appended_at(dir))?;
+        let entries = fs::read_dir(dir).ok()?.flatten();
+        let kept = entries
+            .filter(|entry| entry.file_name().to_string_lossy().starts_with(KEPT_PREFIX))
+            .filter(|entry| self.has_log(&entry.path()))
+            .filter_map(|entry| Some((entry.metadata().ok()?.modified().ok()?, entry.path())));
+        let (kept_at, latest) = kept.max()?;
+        (kept_at >= appended_at).then_some(latest)
     }
 }
 
@@ -374,6 +393,25 @@ mod tests {
         fs::write(dir.path().join("appendonly.aof"), "*1\r\n").unwrap();
         let kept = DataFiles::of(&Settings::new()).keep(dir.path(), KeepScope::All).unwrap().unwrap();
         assert!(kept.join("appendonly.aof").is_file());
+    }
+
+    #[test]
+    fn a_replaced_log_is_found_until_the_server_writes_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, files) = (dir.path(), DataFiles::of(&Settings::new()));
+        let replaced = || files.keep(dir, KeepScope::ReplacedLog).unwrap();
+        fs::write(dir.join("appendonly.aof"), "log").unwrap();
+        fs::write(dir.join("dump.rdb"), "snapshot").unwrap();
+        files.keep(dir, KeepScope::Snapshot).unwrap();
+        assert_eq!(replaced(), None);
+
+        let kept = files.keep(dir, KeepScope::All).unwrap();
+        files.rebuild_log(dir).unwrap();
+        assert_eq!(replaced(), kept);
+
+        let log = fs::File::open(dir.join("appendonly.aof")).unwrap();
+        log.set_modified(SystemTime::now() + Duration::from_secs(1)).unwrap();
+        assert_eq!(replaced(), None);
     }
 
     #[test]
