@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use segue_api::{
     assessment::{Answer, Topic},
     cause_code::CauseCode,
-    data::{DataLoss, DataResult},
+    data::{DataLoss, DataResult, KEPT_FILES_ADVICE},
     facts::FullStatus,
     upgrade::{JOURNAL_SHOWN_MAX, TransactionStatus},
 };
@@ -64,8 +64,8 @@ pub fn describe(result: &DataResult) -> String {
         DataLoss::Lost => format!("Data was lost: {reasons}."),
     };
     if !result.kept_files.is_empty() {
-        text +=
-            &format!(" Files that may have newer writes are kept {}.", listed(kept_places(result), ", and "));
+        let places = listed(kept_places(result), ", and ");
+        text += &format!(" Files that may have newer writes are kept {places} ({KEPT_FILES_ADVICE}).");
     }
     escape_control(&text)
 }
@@ -189,10 +189,8 @@ fn of_repairs(repairs: &Repairs) -> Vec<Reason> {
     let in_doubt: BTreeSet<_> = repairs.kept_files.keys().chain(&repairs.files_to_keep).collect();
     if reasons.is_empty() && repairs.omissions.is_empty() && !in_doubt.is_empty() {
         let nodes = names(in_doubt);
-        reasons.push((
-            DataLoss::Unknown,
-            format!("{nodes} may have had writes that the present master lacks"),
-        ));
+        reasons
+            .push((DataLoss::Unknown, format!("{nodes} may have had writes that the present master lacks")));
     }
     reasons
 }

@@ -80,10 +80,8 @@ fn a_missing_last_check_casts_doubt() {
 fn kept_files_are_listed_and_cast_doubt() {
     let kept_files = [("n1".into(), ["/data/kept-by-rollback-1".to_owned()].into())].into();
     let line = last_line(&Repairs { kept_files, ..Repairs::default() });
-    assert!(
-        line.starts_with("It is not known") && line.ends_with("on n1 in /data/kept-by-rollback-1."),
-        "{line}"
-    );
+    assert!(line.starts_with("It is not known"), "{line}");
+    assert!(line.contains("on n1 in /data/kept-by-rollback-1 (start a server only on a copy"), "{line}");
 }
 
 #[test]

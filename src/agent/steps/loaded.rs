@@ -5,7 +5,7 @@
 
 use std::{fs, path::PathBuf};
 
-use segue_api::cause_code::CauseCode;
+use segue_api::{cause_code::CauseCode, data::KEPT_FILES_ADVICE};
 use segue_base::atomic_file;
 use segue_hosts::helper::WARNING;
 use segue_store::{
@@ -79,7 +79,8 @@ impl Load {
         if dirs.is_empty() {
             format!("{fact}; Segue could not keep its earlier files, so copy its data directory now")
         } else {
-            format!("{fact}; its earlier files stay in {} until you delete them", dirs.join(", then "))
+            let dirs = dirs.join(", then ");
+            format!("{fact}; its earlier files stay in {dirs} until you delete them ({KEPT_FILES_ADVICE})")
         }
     }
 }

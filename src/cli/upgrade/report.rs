@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use segue_api::{
     assessment::{Answer, Topic::Content},
-    data::{DataLoss, DataResult},
+    data::{DataLoss, DataResult, KEPT_FILES_ADVICE},
     facts::{Consent, FullStatus},
     remarks::{EarlierUpgrade, Remarked, Remarks},
     report::{NodeRecord, Report, Tally},
@@ -123,7 +123,9 @@ impl Record {
             relief_ms.map(|ms| ("Back on the old release after", format!("{:.1} s", ms as f64 / 1000.0))),
         );
         let kept = result.iter().flat_map(data::kept_places);
-        rows.extend(kept.map(|place| ("Files that may have newer writes", place)));
+        rows.extend(
+            kept.map(|place| ("Files that may have newer writes", format!("{place} ({KEPT_FILES_ADVICE})"))),
+        );
         let journalled = events.iter().filter(|event| event.topic == Topic::Failover).count();
         match self.status.facts.as_ref().map_or(journalled, |facts| facts.failovers) {
             0 => rows.push(("Longest pause of writes", pause)),

@@ -4,7 +4,7 @@
 //! promoting sidecar therefore records each such copy, and waits until that server's own sidecar has kept its files. A second master
 //! is parked for that time.
 
-use segue_api::cause_code::CauseCode;
+use segue_api::{cause_code::CauseCode, data::KEPT_FILES_ADVICE};
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
@@ -205,7 +205,7 @@ impl State {
                 if !is_over {
                     repairs.kept_files.entry(node.clone()).or_default().insert(directory.clone());
                 }
-                format!("{doubt}; its files are kept in {directory}")
+                format!("{doubt}; its files are kept in {directory} ({KEPT_FILES_ADVICE})")
             }
             Keeping::Failed(why) => format!("{doubt}, and its files can't be kept: {why}"),
         };

@@ -1,5 +1,6 @@
 //! Records what the nodes report about their failed servers, and has a rollback restart the failed replicas out of turn.
 
+use segue_api::data::KEPT_FILES_ADVICE;
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
@@ -125,7 +126,10 @@ impl Transaction {
                 repairs.files_to_keep.remove(&node);
                 if let Some(directory) = directory {
                     repairs.kept_files.entry(node.clone()).or_default().insert(directory.clone());
-                    self.notice(&node, format!("files that may have newer writes are kept in {directory}"));
+                    let notice = format!(
+                        "files that may have newer writes are kept in {directory} ({KEPT_FILES_ADVICE})"
+                    );
+                    self.notice(&node, notice);
                 }
             }
         }

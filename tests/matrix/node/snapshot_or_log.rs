@@ -79,7 +79,8 @@ fn the_snapshot_replaces_a_log_that_has_writes_of_deleted_content() -> Result<()
         server.crash()?;
         let said = site.upgrade("rollback")?;
         let kept = server.dir.join("kept-by-rollback-1");
-        let (_, result) = said.split_once("It is not known whether data was lost").with_context(|| said.clone())?;
+        let (_, result) =
+            said.split_once("It is not known whether data was lost").with_context(|| said.clone())?;
         ensure!(result.contains(&*kept.to_string_lossy()), "{old}, hook: {has_hook}: {said}");
         ensure!(kept.join("appendonlydir").exists(), "{old}, hook: {has_hook}: {said}");
         assert_all_run(&site, old)?;
