@@ -443,9 +443,9 @@ fn an_upgrade_can_be_completed_if_newer_content_prevents_the_recovery_from_a_fai
 }
 
 /// Returns an upgraded server whose `set_aside` hook is the sample, which the words `before` it may hide.
-fn upgraded_with_sample_hook(config: &str, before: &str) -> Result<Site> {
-    let mut site = site(&["redis-7.0", NEW], 1, config)?;
-    site.start("redis-7.0", &[])?;
+pub(super) fn upgraded_with_sample_hook(old: &'static str, config: &str, before: &str) -> Result<Site> {
+    let mut site = site(&[old, NEW], 1, config)?;
+    site.start(old, &[])?;
     let (script, dir) = (workspace().join("config/hooks/set-aside.sh"), &site.nodes[0].dir);
     let hook = format!(r#"set_aside=[{before}{script:?},"{{data}}","{{release}}",{dir:?}]"#);
     site.init(&["--hook", &hook], "restart_master_within = \"60s\"")?;
@@ -462,7 +462,7 @@ fn shut_down(server: &Node) -> Result<()> {
 fn the_sample_hook_converts_the_only_copy() -> Result<()> {
     let renamed = format!("{SAVE_POINTS}dbfilename dump-1.rdb\n");
     for (config, is_down) in [(LOG, false), (LOG, true), (&renamed, false)] {
-        let site = upgraded_with_sample_hook(config, "")?;
+        let site = upgraded_with_sample_hook("redis-7.0", config, "")?;
         let server = &site.nodes[0];
         let writers = write_to(server)?;
         if config == LOG {
@@ -483,7 +483,7 @@ fn the_sample_hook_converts_the_only_copy() -> Result<()> {
 
 #[test]
 fn a_waiver_during_the_pause_lets_another_hook_convert_the_files() -> Result<()> {
-    let site = upgraded_with_sample_hook(LOG, r#""sh","#)?;
+    let site = upgraded_with_sample_hook("redis-7.0", LOG, r#""sh","#)?;
     let server = &site.nodes[0];
     server.ask::<()>("SET kept 1")?;
     server.crash()?;
@@ -496,7 +496,7 @@ fn a_waiver_during_the_pause_lets_another_hook_convert_the_files() -> Result<()>
 #[test]
 fn no_hook_empties_a_server_that_is_down() -> Result<()> {
     for (before, refusal) in [("", "its files are unchanged"), (r#""sh","#, "start that server yourself")] {
-        let site = upgraded_with_sample_hook(SAVE_POINTS, before)?;
+        let site = upgraded_with_sample_hook("redis-7.0", SAVE_POINTS, before)?;
         let server = &site.nodes[0];
         server.ask::<()>("HSETEX session EX 9999 FIELDS 1 field value")?;
         shut_down(server)?;

@@ -2,24 +2,22 @@
 
 use std::{process::Command, thread, time::Duration};
 
-use segue_lab::workspace;
-
-use super::*;
+use super::{only_copy::upgraded_with_sample_hook, *};
 
 const NEW: &str = "redis-8.0";
+const CONFIG: &str = "appendonly yes\nsave 3600 1\n";
 
 /// Returns a single server whose append-only files `old` can't load as they are.
 fn upgraded(old: &'static str, has_hook: bool) -> Result<Site> {
-    let mut site = site(&[old, NEW], 1, "appendonly yes\nsave 3600 1\n")?;
-    site.start(old, &[])?;
-    if has_hook {
-        let (script, dir) = (workspace().join("config/hooks/set-aside.sh"), &site.nodes[0].dir);
-        let hook = format!(r#"set_aside=[{script:?},"{{data}}","{{release}}",{dir:?}]"#);
-        site.init(&["--hook", &hook], "restart_master_within = \"60s\"")?;
+    let site = if has_hook {
+        upgraded_with_sample_hook(old, CONFIG, "")?
     } else {
+        let mut site = site(&[old, NEW], 1, CONFIG)?;
+        site.start(old, &[])?;
         site.init(&[], "")?;
-    }
-    site.upgrade("start --to redis-8.0")?;
+        site.upgrade("start --to redis-8.0")?;
+        site
+    };
     site.nodes[0].rewrite_files()?;
     Ok(site)
 }
