@@ -2,7 +2,6 @@
 
 use std::{
     fs,
-    io::Read,
     path::{Path, PathBuf},
     time::SystemTime,
 };
@@ -142,10 +141,7 @@ impl DataFiles {
 
     /// Returns an append-only file that the manifest lists, but that doesn't exist.
     pub(crate) fn missing_part(&self, dir: &Path) -> Option<PathBuf> {
-        let mut text = Vec::new();
-        let file = fs::File::open(self.manifest(dir)).ok()?;
-        file.take(Manifest::BYTES_MAX as u64).read_to_end(&mut text).ok()?;
-        let manifest = Manifest::parse(&text).ok()?;
+        let manifest = Manifest::parse(&read_manifest(&self.manifest(dir))?).ok()?;
         let mut parts = manifest.loaded().map(|part| dir.join(&self.append_dir).join(path_of(&part.name)));
         parts.find(|part| !part.exists())
     }
@@ -166,7 +162,7 @@ impl DataFiles {
     /// Returns whether the snapshot's file was created after the last write to the append-only files. One that was merely finished
     /// later lacks the writes that arrived while it was being saved. This is [no proof](super::FinalSave::Unknown) for a background
     /// save.
-    pub(crate) fn has_complete_snapshot(&self, dir: &Path) -> bool {
+    pub(crate) fn is_snapshot_begun_after_log(&self, dir: &Path) -> bool {
         let begun_at = fs::metadata(dir.join(&self.snapshot)).and_then(|file| file.created());
         self.has_fresh_snapshot(dir) && begun_at.ok().is_none_or(|begun_at| begun_at >= self.appended_at(dir))
     }
@@ -235,6 +231,13 @@ impl DataFiles {
     }
 }
 
+/// Returns the text of a manifest, unless it is unreadable or too large to be one.
+#[must_use]
+pub fn read_manifest(manifest: &Path) -> Option<Vec<u8>> {
+    let is_plausible = fs::metadata(manifest).ok()?.len() <= Manifest::BYTES_MAX as u64;
+    is_plausible.then(|| fs::read(manifest).ok())?
+}
+
 pub(super) fn is_manifest(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "manifest")
 }
@@ -270,7 +273,7 @@ mod tests {
         for (appended_at, is_complete) in [(begun_at - second, true), (begun_at + second, false)] {
             log.set_modified(appended_at).unwrap();
             assert!(files.has_fresh_snapshot(dir.path()));
-            assert_eq!(files.has_complete_snapshot(dir.path()), is_complete);
+            assert_eq!(files.is_snapshot_begun_after_log(dir.path()), is_complete);
         }
     }
 }

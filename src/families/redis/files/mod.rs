@@ -37,7 +37,7 @@ pub(crate) mod second_names;
 pub(crate) mod vital;
 
 pub use config::{ConfigFiles, Directive, Edit, LineEdit};
-pub use data::{DataFiles, written_bytes};
+pub use data::{DataFiles, read_manifest, written_bytes};
 pub use fit::fit_nodes;
 pub use grammar::{Word, bytes_of, join, path_of, split};
 pub use module_files::ModuleFiles;

@@ -113,7 +113,7 @@ impl Refit<'_> {
         } else {
             None
         };
-        let may_be_complete = save != FinalSave::Skipped && files.has_complete_snapshot(dir);
+        let may_be_complete = save != FinalSave::Skipped && files.is_snapshot_begun_after_log(dir);
         if may_be_complete && (save == FinalSave::Done || files.has_much_later_snapshot(dir)) {
             return self.use_snapshot(original, None);
         }
@@ -160,7 +160,7 @@ impl Refit<'_> {
     /// Fails if the server might lose data.
     pub(crate) fn for_only_copy_of_either_kind(&self, save: FinalSave) -> Result<()> {
         let Judge { dir, files, .. } = &self.judge;
-        if files.has_complete_snapshot(dir) {
+        if files.is_snapshot_begun_after_log(dir) {
             for conversion in self.plan_snapshot()?.conversions {
                 self.convert_snapshot(&conversion, None).context("its snapshot can't be converted")?;
             }

@@ -147,17 +147,21 @@ impl DataFiles {
     fn may_be_ahead_of_log(&self, dir: &Path, last_log: &LastLog) -> bool {
         let finished_at = fs::metadata(dir.join(&self.snapshot)).and_then(|file| file.modified()).ok();
         let is_unseen = finished_at > last_log.seen_at.and_then(|at| at.checked_sub(POLL_MARGIN));
-        is_unseen && !last_log.was_used_to_the_end && self.has_complete_snapshot(dir)
+        is_unseen && !last_log.was_used_to_the_end && self.is_snapshot_begun_after_log(dir)
     }
 
     /// Returns whether the snapshot has every write in the append-only files, even if it was saved in the background.
     pub(super) fn has_much_later_snapshot(&self, dir: &Path) -> bool {
-        saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > self.appended_at(dir) + FORK_LAG_MAX)
+        self.is_saved_after(dir, self.appended_at(dir) + FORK_LAG_MAX)
     }
 
     fn is_log_outdated(&self, dir: &Path) -> bool {
+        self.is_saved_after(dir, self.appended_at(dir))
+    }
+
+    fn is_saved_after(&self, dir: &Path, time: SystemTime) -> bool {
         // A conversion preserves the time in the snapshot's header.
-        saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > self.appended_at(dir))
+        saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > time)
     }
 
     /// Returns the time of the data that a server would load from `dir`, if there is any.

@@ -130,7 +130,7 @@ impl Node<'_> {
         };
         let data = &record.data;
         let concern = server.service.account.run(|| {
-            let loads_log = data.appends && !data.has_complete_snapshot(&server.dir);
+            let loads_log = data.appends && !data.is_snapshot_begun_after_log(&server.dir);
             let parts =
                 if loads_log { data.log_parts(&server.dir) } else { vec![server.dir.join(&data.snapshot)] };
             Ok(estimator.concern_about(&parts, &record.writer()?))

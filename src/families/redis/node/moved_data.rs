@@ -66,7 +66,7 @@ impl Node<'_> {
             dir.display(),
             config.display()
         );
-        let needs_log = needs_files && data.appends && !data.has_complete_snapshot(dir);
+        let needs_log = needs_files && data.appends && !data.is_snapshot_begun_after_log(dir);
         if needs_log && let Some(part) = service.account.run(|| Ok(data.missing_part(dir)))? {
             bail!(
                 "{} is missing, although the manifest lists it: if the server's dir was changed before its last rewrite, copy the \

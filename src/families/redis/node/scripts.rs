@@ -245,7 +245,7 @@ fn carry_vitals(last: &ConfigFiles, restored: &mut ConfigFiles) {
     let newest = if data.appends {
         Some(FileKind::Log)
     } else {
-        data.has_complete_snapshot(dir).then_some(FileKind::Snapshot)
+        data.is_snapshot_begun_after_log(dir).then_some(FileKind::Snapshot)
     };
     let lacking = Vitals { dir, data, newest, limit: Some(&limit) }.lacking_in(restored);
     lacking.iter().for_each(|(name, value)| restored.set_value(name, value));

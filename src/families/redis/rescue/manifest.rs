@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use segue_family_redis::files::{header, join, path_of};
+use segue_family_redis::files::{header, join, path_of, read_manifest};
 use segue_ops::Progress;
 use segue_redis::aof::{File, FileKind, Manifest};
 
@@ -44,7 +44,7 @@ pub(crate) fn part_named(name: &[u8], log_name: &Path) -> Option<File> {
 impl LogParts {
     /// Returns the parts that a manifest lists, unless it is missing or malformed.
     pub fn listed_in(manifest: &Path) -> Option<Self> {
-        let files = Manifest::parse(&read(manifest)?).ok()?.loaded().cloned().collect();
+        let files = Manifest::parse(&read_manifest(manifest)?).ok()?.loaded().cloned().collect();
         Some(Self { dir: manifest.parent()?.to_owned(), files })
     }
 
@@ -64,7 +64,7 @@ impl LogParts {
     pub fn lacking_manifest(data_dir: &Path, set: &DataSet) -> Result<Option<Self>> {
         let manifest = set.manifest(data_dir);
         if let Some(listed) = Self::listed_in(&manifest) {
-            return Ok(read(&manifest).is_some_and(|text| is_too_lax(&text)).then_some(listed));
+            return Ok(read_manifest(&manifest).is_some_and(|text| is_too_lax(&text)).then_some(listed));
         }
         let named = Self::named_in(data_dir, set);
         if named.files.is_empty() {
@@ -138,11 +138,6 @@ impl LogParts {
         }
         Ok(fs::write(set.manifest(data_dir), text)?)
     }
-}
-
-fn read(manifest: &Path) -> Option<Vec<u8>> {
-    let is_plausible = fs::metadata(manifest).ok()?.len() <= Manifest::BYTES_MAX as u64;
-    is_plausible.then(|| fs::read(manifest).ok())?
 }
 
 /// Returns whether a manifest has something that an editor leaves, and that only Segue tolerates.

@@ -30,7 +30,7 @@ use crate::{
     connection::{Connection, StoreError, pool, reply::ReplyKind},
     files::{role_file, vital},
     info::Info,
-    server::effective::{config_command, read_settings},
+    server::effective::current_settings,
 };
 
 /// The settings that keep Sentinel and a Redis Cluster from promoting a replica, with the values that do so.
@@ -219,8 +219,7 @@ impl FailureControl for RedisDriver {
 
     async fn bar_promotion(&self) -> Result<(), DriverError> {
         let read = async |mut own: Connection| {
-            let config = config_command(&mut own).await?;
-            Ok((own.info().await?.is_of_cluster(), read_settings(&mut own, &config).await?.0))
+            Ok((own.info().await?.is_of_cluster(), current_settings(&mut own).await?))
         };
         let (is_of_cluster, settings) = self.on_own(read).await?;
         let (name, barred) = BARS[usize::from(is_of_cluster)];
@@ -245,8 +244,7 @@ impl FailureControl for RedisDriver {
         let Some((name, original)) = self.unsaved().before_bar else { return Ok(()) };
         let restore = async |mut own: Connection| {
             // A server that refuses `CONFIG SET` has never been barred, although the attempt was recorded.
-            let config = config_command(&mut own).await?;
-            if read_settings(&mut own, &config).await?.0.get(&name) == Some(&original) {
+            if current_settings(&mut own).await?.get(&name) == Some(&original) {
                 return Ok(());
             }
             set(&mut own, &name, &original).await
