@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use segue_core::PeerName;
 use serde::{Deserialize, Serialize};
 
-/// Accompanies each mention of a directory with kept files. Those are hard links, because a copy would prolong an outage.
+/// Follows the name of a directory whose kept files may still be in use. They are hard links, because a copy would prolong an outage.
 pub const KEPT_FILES_ADVICE: &str =
     "start a server only on a copy, because an append-only file there may be a hard link to the live one";
 
