@@ -13,7 +13,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -102,6 +102,9 @@ pub struct Request {
     /// The limit that it had then.
     #[serde(default)]
     pub memory_limit: Option<MemoryLimit>,
+    /// A snapshot from before this time lacks writes that the server has logged, and must not replace the log.
+    #[serde(default)]
+    pub log_ahead_at: Option<SystemTime>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -205,6 +208,7 @@ impl Request {
             bars_promotion: false,
             polled: PolledFiles { used_log: None, snapshot: None, dir: None, at: None },
             memory_limit: None,
+            log_ahead_at: None,
         }
     }
 

@@ -89,6 +89,8 @@ pub struct LastKnown {
     pub written_until: u64,
     /// Number of changes since its last snapshot.
     pub unsaved_changes: u64,
+    /// Whether it was writing another snapshot.
+    pub is_saving: bool,
     /// Whether its saves or its replicas' full syncs keep failing.
     pub fails_to_save: bool,
     /// Whether the latest rewrite of its log has failed.
@@ -203,6 +205,12 @@ impl LastKnown {
     #[must_use]
     pub fn used_log(&self) -> Option<bool> {
         (self.has_current_log || self.is_log_off).then_some(self.has_current_log)
+    }
+
+    /// Returns when the server was seen, if its log then had changes that every snapshot begun so far lacks.
+    #[must_use]
+    pub fn log_ahead_at(&self) -> Option<SystemTime> {
+        self.seen_at.filter(|_| self.has_current_log && self.unsaved_changes > 0 && !self.is_saving)
     }
 }
 

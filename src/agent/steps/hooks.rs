@@ -1,6 +1,6 @@
 //! Runs the hook of a step, or the task of the host's helper that takes its place.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use segue_api::{cause_code::CauseCode, code::Code};
 use segue_base::process::Fault;
@@ -10,7 +10,7 @@ use segue_config::{
 };
 use segue_hosts::{
     helper::{Event, Request, Task},
-    hooks::{CONVERT, SAVED_VARIABLE, SNAPSHOT_VARIABLE},
+    hooks::{CONVERT, LOG_AHEAD_VARIABLE, SAVED_VARIABLE, SNAPSHOT_VARIABLE},
 };
 use segue_store::{
     cause::{Cause, StepError},
@@ -77,9 +77,13 @@ impl StepContext<'_> {
             Placeholder::Data if converts => CONVERT.to_owned(),
             _ => self.placeholder_value(placeholder, generation),
         };
+        let log_ahead_at = self.node.log_ahead_at(generation, &self.transaction).filter(|_| converts);
+        let log_ahead_ms =
+            log_ahead_at.and_then(|at| Some(at.duration_since(UNIX_EPOCH).ok()?.as_millis().to_string()));
         let mut variables =
             Vec::from_iter(run.snapshot_name.as_deref().map(|name| (SNAPSHOT_VARIABLE, name)));
         variables.extend((converts && self.has_final_save(run)).then_some((SAVED_VARIABLE, "1")));
+        variables.extend(log_ahead_ms.as_deref().map(|ms| (LOG_AHEAD_VARIABLE, ms)));
         let (output, ended) = self
             .node
             .relay

@@ -5,6 +5,8 @@ use std::{process::Command, thread, time::Duration};
 use super::{only_copy::upgraded_with_sample_hook, *};
 
 const NEW: &str = "redis-8.0";
+/// Long enough for the sidecar to poll its server.
+const POLL_TIME: Duration = Duration::from_secs(3);
 const CONFIG: &str = "appendonly yes\nsave 3600 1\n";
 
 /// Returns a single server whose append-only files `old` can't load as they are.
@@ -26,6 +28,22 @@ fn setups() -> impl Iterator<Item = (&'static str, bool)> {
     ["redis-6.2", "redis-7.0"].into_iter().flat_map(|old| [(old, false), (old, true)])
 }
 
+/// Gives the log the time that it has if a saving process is slow to create its file.
+fn backdate_log(server: &Node) -> Result<()> {
+    let snapshot = fs::metadata(server.dir.join("dump.rdb"))?;
+    let appended_at = snapshot.created().or_else(|_| snapshot.modified())? - Duration::from_millis(1);
+    for part in fs::read_dir(server.dir.join("appendonlydir"))? {
+        fs::File::open(part?.path())?.set_modified(appended_at)?;
+    }
+    Ok(())
+}
+
+/// Leaves a log that the old releases can't represent, and a snapshot that they can.
+fn save_after_deleting_new_content(server: &Node) -> Result<()> {
+    let commands = ["SET kept 1", "HSETEX session EX 9999 FIELDS 1 field value", "DEL session", "SAVE"];
+    commands.iter().try_for_each(|command| server.ask::<()>(command))
+}
+
 #[test]
 fn a_write_right_after_the_fork_of_a_save_is_not_lost() -> Result<()> {
     for (old, has_hook) in setups() {
@@ -33,12 +51,7 @@ fn a_write_right_after_the_fork_of_a_save_is_not_lost() -> Result<()> {
         let server = &site.nodes[0];
         ["SET early 1", "SAVE", "SET late 1"].iter().try_for_each(|command| server.ask::<()>(command))?;
         server.crash()?;
-        // The log gets the time that it has if the saving process is slow to create its file.
-        let snapshot = fs::metadata(server.dir.join("dump.rdb"))?;
-        let appended_at = snapshot.created().or_else(|_| snapshot.modified())? - Duration::from_millis(1);
-        for part in fs::read_dir(server.dir.join("appendonlydir"))? {
-            fs::File::open(part?.path())?.set_modified(appended_at)?;
-        }
+        backdate_log(server)?;
         site.upgrade("rollback")?;
         assert_all_run(&site, old)?;
         assert_eq!(server.ask::<u8>("EXISTS early late")?, 2, "{old}, hook: {has_hook}");
@@ -69,11 +82,9 @@ fn the_snapshot_replaces_a_log_that_has_writes_of_deleted_content() -> Result<()
     for (old, has_hook) in setups() {
         let site = upgraded(old, has_hook)?;
         let server = &site.nodes[0];
-        for command in ["SET kept 1", "HSETEX session EX 9999 FIELDS 1 field value", "DEL session", "SAVE"] {
-            server.ask::<()>(command)?;
-        }
+        save_after_deleting_new_content(server)?;
         // Once the sidecar has polled, the snapshot alone raises no doubt.
-        thread::sleep(Duration::from_secs(3));
+        thread::sleep(POLL_TIME);
         server.crash()?;
         let said = site.upgrade("rollback")?;
         let kept = server.dir.join("kept-by-rollback-1");
@@ -85,4 +96,35 @@ fn the_snapshot_replaces_a_log_that_has_writes_of_deleted_content() -> Result<()
         assert_eq!(server.ask::<u8>("EXISTS kept")?, 1);
     }
     Ok(())
+}
+
+/// Returns a crashed server whose log can't be converted, and has a write that its snapshot is known to lack.
+fn crashed_with_outdated_snapshot(has_hook: bool) -> Result<Site> {
+    let site = upgraded("redis-7.0", has_hook)?;
+    let server = &site.nodes[0];
+    save_after_deleting_new_content(server)?;
+    server.ask::<()>("SET late 1")?;
+    thread::sleep(POLL_TIME);
+    server.crash()?;
+    backdate_log(server)?;
+    Ok(site)
+}
+
+#[test]
+fn a_new_release_that_still_starts_saves_what_the_snapshot_is_known_to_lack() -> Result<()> {
+    let site = crashed_with_outdated_snapshot(false)?;
+    let said = site.upgrade("rollback")?;
+    assert_all_run(&site, "redis-7.0")?;
+    assert_eq!(site.nodes[0].ask::<u8>("EXISTS kept late")?, 2, "{said}");
+    Ok(())
+}
+
+#[test]
+fn the_sample_hook_needs_consent_to_use_a_snapshot_that_is_known_to_lack_writes() -> Result<()> {
+    let site = crashed_with_outdated_snapshot(true)?;
+    let parts = ["its snapshot lacks the last writes", "--accept-losses"];
+    assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 3m"), &parts)?;
+    let said = site.upgrade("rollback --accept-losses")?;
+    ensure!(said.contains("Files that may have newer writes are kept"), "{said}");
+    assert_all_run(&site, "redis-7.0")
 }

@@ -155,6 +155,10 @@ impl DataFiles {
         self.is_saved_after(dir, self.appended_at(dir) + FORK_LAG_MAX)
     }
 
+    pub(super) fn is_saved_before_poll(&self, dir: &Path, polled_at: SystemTime) -> bool {
+        saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at + POLL_MARGIN < polled_at)
+    }
+
     fn is_log_outdated(&self, dir: &Path) -> bool {
         self.is_saved_after(dir, self.appended_at(dir))
     }

@@ -597,7 +597,9 @@ impl Node<'_> {
             } else if record.is_prepared && !self.request.is_only_copy {
                 FinalSave::Done
             } else {
-                FinalSave::Unknown
+                service
+                    .account
+                    .run(|| Ok(FinalSave::unproven(&record.data, dir, self.request.log_ahead_at)))?
             };
             let fitted = service.account.run(|| refit.for_only_copy(save, original.as_deref()));
             return fitted
