@@ -13,7 +13,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -66,6 +66,9 @@ pub struct Request {
     /// Whether the sidecar has found no master that could give the server its data again, although it may start as a replica.
     #[serde(default)]
     pub is_only_copy: bool,
+    /// Whether the sidecar knows that the snapshot has every write in the append-only files.
+    #[serde(default)]
+    pub has_final_save: bool,
     /// Whether a server without another copy of its data may lose what the next release can't hold.
     #[serde(default)]
     pub accepts_losses: bool,
@@ -102,9 +105,6 @@ pub struct Request {
     /// The limit that it had then.
     #[serde(default)]
     pub memory_limit: Option<MemoryLimit>,
-    /// A snapshot from before this time lacks writes that the server has logged, and must not replace the log.
-    #[serde(default)]
-    pub log_ahead_at: Option<SystemTime>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -196,6 +196,7 @@ impl Request {
             is_abortable: false,
             master: None,
             is_only_copy: false,
+            has_final_save: false,
             accepts_losses: false,
             needs_room: false,
             waives_proof: false,
@@ -208,7 +209,6 @@ impl Request {
             bars_promotion: false,
             polled: PolledFiles { used_log: None, snapshot: None, dir: None, at: None },
             memory_limit: None,
-            log_ahead_at: None,
         }
     }
 

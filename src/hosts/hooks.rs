@@ -22,8 +22,8 @@ pub const STORE_VARIABLE: &str = "SEGUE_HOOK_STORE";
 pub const SNAPSHOT_VARIABLE: &str = "SEGUE_HOOK_SNAPSHOT";
 /// The variable that is set for that hook if the server has logged no write after its last save.
 pub const SAVED_VARIABLE: &str = "SEGUE_HOOK_SAVED";
-/// The variable that gives that hook [`log_ahead_at`](crate::helper::Request::log_ahead_at), in milliseconds since the epoch.
-pub const LOG_AHEAD_VARIABLE: &str = "SEGUE_HOOK_LOG_AHEAD_MS";
+/// The variable that is set for that hook if that is unknown, and the operator hasn't accepted losses.
+pub const NEEDS_LOG_VARIABLE: &str = "SEGUE_HOOK_NEEDS_LOG";
 /// The value of `{data}` that tells the sample `set_aside` hook that its server has the only copy of the data. No other hook gets it.
 pub const CONVERT: &str = "convert";
 /// The only command in that sample.

@@ -43,7 +43,7 @@ const OTHERS: &[Variable] = &[
 /// Variables through which parts of Segue inform each other.
 const INTERNAL: [&str; 17] = [
     "SEGUE_FRONT_PORT",
-    "SEGUE_HOOK_LOG_AHEAD_MS",
+    "SEGUE_HOOK_NEEDS_LOG",
     "SEGUE_HOOK_SAVED",
     "SEGUE_HOOK_SNAPSHOT",
     "SEGUE_HOOK_STORE",

@@ -89,8 +89,6 @@ pub struct LastKnown {
     pub written_until: u64,
     /// Number of changes since its last snapshot.
     pub unsaved_changes: u64,
-    /// Whether it was writing another snapshot.
-    pub is_saving: bool,
     /// Whether its saves or its replicas' full syncs keep failing.
     pub fails_to_save: bool,
     /// Whether the latest rewrite of its log has failed.
@@ -206,12 +204,6 @@ impl LastKnown {
     pub fn used_log(&self) -> Option<bool> {
         (self.has_current_log || self.is_log_off).then_some(self.has_current_log)
     }
-
-    /// Returns when the server was seen, if its log then had changes that every snapshot begun so far lacks.
-    #[must_use]
-    pub fn log_ahead_at(&self) -> Option<SystemTime> {
-        self.seen_at.filter(|_| self.has_current_log && self.unsaved_changes > 0 && !self.is_saving)
-    }
 }
 
 /// The files that a server would load.
@@ -226,6 +218,9 @@ pub enum StoredData {
         /// Whether the snapshot beside it may have further writes.
         #[serde(default)]
         has_later_snapshot: bool,
+        /// Whether that snapshot is from the server's shutdown, and so has every write in the log.
+        #[serde(default)]
+        has_final_save: bool,
     },
     /// A log that the server has continued in another place, with a file of this name.
     ReplacedLog {

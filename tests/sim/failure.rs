@@ -68,7 +68,6 @@ impl World {
             log_marks: vec![LogMark { offset: u64::MAX, logged_bytes: 0 }],
             written_until: server.data.offset,
             unsaved_changes: server.data.offset.saturating_sub(server.saved.0.offset),
-            is_saving: false,
             fails_to_save: !self.can_save(at),
             fails_to_rewrite: false,
             unlinked_for: server.linked_at.map(|linked_at| Duration::from_millis(self.now - linked_at)),
@@ -99,7 +98,9 @@ impl FailureControl for Handle {
         let age = Duration::from_millis(world.now - at);
         Ok(match data {
             Data::EMPTY => StoredData::Nothing,
-            _ if world.setup.is_durable => StoredData::Log { age, bytes: 0, has_later_snapshot: false },
+            _ if world.setup.is_durable => {
+                StoredData::Log { age, bytes: 0, has_later_snapshot: false, has_final_save: false }
+            }
             _ => StoredData::Snapshot {
                 age,
                 position: Some((crate::server::label(server.saved.1), data.offset)),

@@ -144,7 +144,7 @@ impl Round<'_> {
                 DataCopy { source: CopySource::Log, has_later_snapshot, ..base }
             }
             Ok(StoredData::ReplacedLog { .. }) => DataCopy { source: CopySource::Log, ..base },
-            Ok(StoredData::Log { age, bytes, has_later_snapshot }) => {
+            Ok(StoredData::Log { age, bytes, has_later_snapshot, .. }) => {
                 let written_at_ms = Some(self.ms_before(age));
                 let complete_until_ms =
                     if known.has_current_log { in_sync_at_ms } else { in_sync_at_ms.min(written_at_ms) };

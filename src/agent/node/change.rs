@@ -1,7 +1,5 @@
 //! What a transaction means for this node's server.
 
-use std::time::SystemTime;
-
 use segue_api::{cause_code::CauseCode, code::Code};
 use segue_core::{PeerName, Protocol, Release};
 use segue_hosts::helper::{Request, Task};
@@ -44,12 +42,6 @@ impl Node {
         PolledFiles { used_log: known.used_log(), snapshot, dir, at: known.seen_at }
     }
 
-    /// Returns [`Request::log_ahead_at`]. The operator's consent to losses lifts that bar.
-    pub fn log_ahead_at(&self, generation: Generation, transaction: &Transaction) -> Option<SystemTime> {
-        let known = self.upkeep()?.last_known()?;
-        known.log_ahead_at().filter(|_| !accepts_losses(transaction, generation))
-    }
-
     pub fn host_request(&self, task: Task, generation: Generation, transaction: &Transaction) -> Request {
         let known = self.upkeep().and_then(|upkeep| upkeep.last_known()).unwrap_or_default();
         Request {
@@ -61,11 +53,11 @@ impl Node {
             is_abortable: transaction.is_abortable_rollback(),
             master: self.upstream(transaction).map(|dial| dial.to_string()),
             is_only_copy: false,
+            has_final_save: false,
             needs_room: false,
             doubts_load: false,
             bars_promotion: false,
             polled: self.polled_files(),
-            log_ahead_at: self.log_ahead_at(generation, transaction),
             memory_limit: known.memory_limit,
             accepts_losses: accepts_losses(transaction, generation),
             waives_proof: transaction.waives(CauseCode::ONLY_COPY),

@@ -49,6 +49,8 @@ pub struct StepRun<'a> {
     pub stopped_run: Option<String>,
     /// Whether the step has found that no master could give the server its data again.
     pub is_only_copy: bool,
+    /// Whether the only copy's snapshot may replace its append-only files without loss.
+    pub has_final_save: bool,
     /// Set if the operator has accepted a failover to this server, because its master and that node's sidecar are both silent.
     pub is_left_to_failover: bool,
     /// Whether the server that is being stopped may have writes that its master lacks.
@@ -85,6 +87,7 @@ impl<'a> StepRun<'a> {
             is_undoable: false,
             stopped_run: None,
             is_only_copy: false,
+            has_final_save: false,
             is_left_to_failover: false,
             may_be_ahead: false,
             kept_files: None,

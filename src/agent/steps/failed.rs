@@ -449,14 +449,10 @@ impl StepContext<'_> {
     /// so it covers the sample hook too, and survives a restart of the sidecar.
     pub(super) async fn report_replaced_log(&self, run: &StepRun<'_>) -> Result<(), StepError> {
         let Some(upkeep) = self.node.upkeep().filter(|_| self.repairs_servers()) else { return Ok(()) };
-        let old = self.old_store();
-        let is_own_stop = old.as_ref().is_some_and(|old| old.is_stopped_in(&self.transaction));
-        // A master's own stop has saved after its last write, or has left a log that can be converted.
-        let lacks_proof = run.is_only_copy || self.has_only_copy() && !is_own_stop;
-        if !lacks_proof {
+        if !run.is_only_copy && !self.has_only_copy() {
             return Ok(());
         }
-        let clues = old.map(|old| old.clues(self.node));
+        let clues = self.old_store().map(|old| old.clues(self.node));
         match files::keep(self.node, upkeep, &self.transaction, clues, KeepScope::ReplacedLog).await {
             Ok(directory @ Some(_)) => self.report_kept_files(ServerReport::KeptFiles(directory)).await,
             // Files that can't be reached couldn't be examined either, which has put the result in doubt.

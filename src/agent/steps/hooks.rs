@@ -1,6 +1,6 @@
 //! Runs the hook of a step, or the task of the host's helper that takes its place.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use segue_api::{cause_code::CauseCode, code::Code};
 use segue_base::process::Fault;
@@ -10,7 +10,7 @@ use segue_config::{
 };
 use segue_hosts::{
     helper::{Event, Request, Task},
-    hooks::{CONVERT, LOG_AHEAD_VARIABLE, SAVED_VARIABLE, SNAPSHOT_VARIABLE},
+    hooks::{CONVERT, NEEDS_LOG_VARIABLE, SAVED_VARIABLE, SNAPSHOT_VARIABLE},
 };
 use segue_store::{
     cause::{Cause, StepError},
@@ -19,7 +19,7 @@ use segue_store::{
 use segue_upgrade::steps::{Action, Generation, Step};
 
 use super::{StepContext, StepRun, placeholders::ReleaseValues};
-use crate::node::change::{data_plan, release_of};
+use crate::node::change::{accepts_losses, data_plan, release_of};
 use segue_upgrade::rollback::queries::RepairQueries;
 
 /// Margin between a hook's timeout and its step's deadline, which leaves time to report the hook's output.
@@ -77,13 +77,13 @@ impl StepContext<'_> {
             Placeholder::Data if converts => CONVERT.to_owned(),
             _ => self.placeholder_value(placeholder, generation),
         };
-        let log_ahead_at = self.node.log_ahead_at(generation, &self.transaction).filter(|_| converts);
-        let log_ahead_ms =
-            log_ahead_at.and_then(|at| Some(at.duration_since(UNIX_EPOCH).ok()?.as_millis().to_string()));
         let mut variables =
             Vec::from_iter(run.snapshot_name.as_deref().map(|name| (SNAPSHOT_VARIABLE, name)));
-        variables.extend((converts && self.has_final_save(run)).then_some((SAVED_VARIABLE, "1")));
-        variables.extend(log_ahead_ms.as_deref().map(|ms| (LOG_AHEAD_VARIABLE, ms)));
+        if converts && run.has_final_save {
+            variables.push((SAVED_VARIABLE, "1"));
+        } else if converts && !accepts_losses(&self.transaction, generation) {
+            variables.push((NEEDS_LOG_VARIABLE, "1"));
+        }
         let (output, ended) = self
             .node
             .relay
@@ -119,6 +119,7 @@ impl StepContext<'_> {
         let request = Request {
             needs_room: self.needs_room_in_place() && !self.had_room_when_last_seen(),
             is_only_copy: run.is_only_copy,
+            has_final_save: run.has_final_save,
             doubts_load: self.doubts_load(),
             bars_promotion: task == Task::Start && self.bars_at_start(run),
             ..self.node.host_request(task, generation, transaction)

@@ -121,6 +121,10 @@ impl StepContext<'_> {
         }
     }
 
+    pub(super) fn has_counted_at_stop(&self) -> bool {
+        self.load().is_some_and(|load| load.count.is_some() && !load.is_from_poll)
+    }
+
     /// Records the keys that the `copy` of a failed server must have.
     pub(super) fn record_least_keys(&self, copy: &DataCopy) {
         // The built-in step rebuilds the log from the snapshot if the server may load that.

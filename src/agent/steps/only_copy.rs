@@ -11,7 +11,7 @@ use segue_hosts::helper::Task;
 use segue_store::{
     cause::{Cause, StepError},
     control::DataPlan,
-    failure::FileKind,
+    failure::{FileKind, StoredData},
     finding::Finding,
     upkeep::{Adapter, Restart, Upkeep},
 };
@@ -23,7 +23,7 @@ use segue_upgrade::{
 };
 
 use super::{StepContext, StepRun};
-use crate::checks::only_copy;
+use crate::{checks::only_copy, failures::files};
 
 impl StepContext<'_> {
     /// Returns whether the server restarts from its own files, and no other could replace those.
@@ -72,10 +72,26 @@ impl StepContext<'_> {
             && self.data_plan(generation) == DataPlan::SetAside
     }
 
-    /// Returns whether a revival has chosen the snapshot, or the `stop` hook has ended the last process while its files had every write.
-    pub(super) fn has_final_save(&self, run: &StepRun<'_>) -> bool {
-        if run.is_only_copy {
-            return self.chosen_files() == Some(FileKind::Snapshot);
+    /// Returns whether a snapshot that is later than the only copy's append-only files is known to have all of their writes.
+    pub(super) async fn has_final_save(&self, run: &StepRun<'_>) -> bool {
+        let Some(upkeep) = self.node.upkeep().filter(|_| run.is_only_copy || self.has_only_copy()) else {
+            return false;
+        };
+        let is_vouched_for = if run.is_only_copy {
+            self.chosen_files() == Some(FileKind::Snapshot)
+        } else {
+            self.has_stopped_with_proof()
+        };
+        is_vouched_for || {
+            let examined = files::examine(self.node, upkeep, &self.transaction, self.old_store()).await;
+            matches!(examined, Ok(StoredData::Log { has_final_save: true, .. }))
+        }
+    }
+
+    /// Returns whether a step has ended the last process while its files had every write. The built-in stop counts the keys only then.
+    fn has_stopped_with_proof(&self) -> bool {
+        if self.upgrade.hooks.stop.is_built_in() {
+            return self.has_counted_at_stop();
         }
         let sightings = self.node.sightings.lock();
         sightings.saved_pid.is_some() && sightings.accounted_run == sightings.last_run()

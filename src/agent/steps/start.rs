@@ -40,6 +40,7 @@ impl StepContext<'_> {
             }
             self.check_doubtful_choice().await?;
             self.observe_other_copy(run).await?;
+            run.has_final_save = self.has_final_save(run).await;
             self.align_before_conversion(run).await;
         }
         self.run_once(&self.upgrade.hooks.set_aside, run).await?;

@@ -453,7 +453,7 @@ pub(super) fn upgraded_with_sample_hook(old: &'static str, config: &str, before:
     Ok(site)
 }
 
-fn shut_down(server: &Node) -> Result<()> {
+pub(super) fn shut_down(server: &Node) -> Result<()> {
     let _closes = server.ask::<()>("SHUTDOWN");
     wait_for(SYNC_TIME_MAX, || Ok(server.connect().err()))?.map(drop).context("the server keeps running")
 }

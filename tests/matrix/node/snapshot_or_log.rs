@@ -1,12 +1,13 @@
 //! Tests which of its files a failed server starts from, if its snapshot looks later than its append-only files.
 
-use std::{process::Command, thread, time::Duration};
+use std::{path::PathBuf, process::Command, time::Duration};
 
-use super::{only_copy::upgraded_with_sample_hook, *};
+use super::{
+    only_copy::{shut_down, upgraded_with_sample_hook},
+    *,
+};
 
 const NEW: &str = "redis-8.0";
-/// Long enough for the sidecar to poll its server.
-const POLL_TIME: Duration = Duration::from_secs(3);
 const CONFIG: &str = "appendonly yes\nsave 3600 1\n";
 
 /// Returns a single server whose append-only files `old` can't load as they are.
@@ -78,41 +79,38 @@ fn a_converted_leftover_does_not_look_newer_than_the_snapshot() -> Result<()> {
 }
 
 #[test]
-fn the_snapshot_replaces_a_log_that_has_writes_of_deleted_content() -> Result<()> {
+fn the_snapshot_of_a_logged_shutdown_replaces_a_log_that_has_writes_of_deleted_content() -> Result<()> {
     for (old, has_hook) in setups() {
         let site = upgraded(old, has_hook)?;
         let server = &site.nodes[0];
         save_after_deleting_new_content(server)?;
-        // Once the sidecar has polled, the snapshot alone raises no doubt.
-        thread::sleep(POLL_TIME);
-        server.crash()?;
+        server.ask::<()>("SET late 1")?;
+        shut_down(server)?;
         let said = site.upgrade("rollback")?;
-        let kept = server.dir.join("kept-by-rollback-1");
-        let (_, result) =
-            said.split_once("It is not known whether data was lost").with_context(|| said.clone())?;
-        ensure!(result.contains(&*kept.to_string_lossy()), "{old}, hook: {has_hook}: {said}");
-        ensure!(kept.join("appendonlydir").exists(), "{old}, hook: {has_hook}: {said}");
+        ensure!(
+            said.contains("Nothing was lost") && !said.contains("failed:"),
+            "{old}, hook: {has_hook}: {said}"
+        );
         assert_all_run(&site, old)?;
-        assert_eq!(server.ask::<u8>("EXISTS kept")?, 1);
+        assert_eq!(server.ask::<u8>("EXISTS kept late")?, 2);
     }
     Ok(())
 }
 
-/// Returns a crashed server whose log can't be converted, and has a write that its snapshot is known to lack.
-fn crashed_with_outdated_snapshot(has_hook: bool) -> Result<Site> {
+/// Returns a crashed server whose log can't be converted, and has a write that its later snapshot lacks.
+fn crashed_after_fork(has_hook: bool) -> Result<Site> {
     let site = upgraded("redis-7.0", has_hook)?;
     let server = &site.nodes[0];
     save_after_deleting_new_content(server)?;
     server.ask::<()>("SET late 1")?;
-    thread::sleep(POLL_TIME);
     server.crash()?;
     backdate_log(server)?;
     Ok(site)
 }
 
 #[test]
-fn a_new_release_that_still_starts_saves_what_the_snapshot_is_known_to_lack() -> Result<()> {
-    let site = crashed_with_outdated_snapshot(false)?;
+fn a_new_release_that_still_starts_saves_a_log_that_can_not_be_converted() -> Result<()> {
+    let site = crashed_after_fork(false)?;
     let said = site.upgrade("rollback")?;
     assert_all_run(&site, "redis-7.0")?;
     assert_eq!(site.nodes[0].ask::<u8>("EXISTS kept late")?, 2, "{said}");
@@ -120,11 +118,18 @@ fn a_new_release_that_still_starts_saves_what_the_snapshot_is_known_to_lack() ->
 }
 
 #[test]
-fn the_sample_hook_needs_consent_to_use_a_snapshot_that_is_known_to_lack_writes() -> Result<()> {
-    let site = crashed_with_outdated_snapshot(true)?;
-    let parts = ["its snapshot lacks the last writes", "--accept-losses"];
+fn the_sample_hook_replaces_such_a_log_only_with_consent_and_the_result_lists_it() -> Result<()> {
+    let site = crashed_after_fork(true)?;
+    let parts = ["its snapshot may lack the last writes", "--accept-losses"];
     assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 3m"), &parts)?;
+
     let said = site.upgrade("rollback --accept-losses")?;
-    ensure!(said.contains("Files that may have newer writes are kept"), "{said}");
-    assert_all_run(&site, "redis-7.0")
+    assert_all_run(&site, "redis-7.0")?;
+    let (_, result) =
+        said.split_once("It is not known whether data was lost").with_context(|| said.clone())?;
+    let mut entries = fs::read_dir(&site.nodes[0].dir)?.flatten().map(|entry| entry.path());
+    let is_listed_log =
+        |dir: PathBuf| dir.join("appendonlydir").exists() && result.contains(&*dir.to_string_lossy());
+    ensure!(entries.any(is_listed_log), "{said}");
+    Ok(())
 }

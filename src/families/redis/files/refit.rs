@@ -10,7 +10,6 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::SystemTime,
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -26,7 +25,7 @@ use segue_store::{
 use tempfile::TempPath;
 
 use super::{
-    data::{DataFiles, is_manifest},
+    data::is_manifest,
     decide::{self, Conversion, Knowledge, Plan, Server, Volume},
     judge::Judge,
 };
@@ -57,19 +56,8 @@ pub enum FinalSave {
     Skipped,
     /// It may be from a background save. That creates its file some time after the fork, so it may lack writes that look older.
     Unknown,
-    /// The server was seen with further writes after it.
-    Outdated,
-}
-
-impl FinalSave {
-    /// Judges a snapshot that no stop vouches for. At `log_ahead_at`, the server's log had writes that its snapshots lacked.
-    pub(crate) fn unproven(files: &DataFiles, dir: &Path, log_ahead_at: Option<SystemTime>) -> Self {
-        if log_ahead_at.is_some_and(|at| files.is_saved_before_poll(dir, at)) {
-            Self::Outdated
-        } else {
-            Self::Unknown
-        }
-    }
+    /// Likewise, but it may replace a log that can't be converted.
+    Presumed,
 }
 
 impl Refit<'_> {
@@ -140,8 +128,8 @@ impl Refit<'_> {
             Err(why) if may_be_complete => {
                 self.reporter.check()?;
                 ensure!(
-                    save != FinalSave::Outdated,
-                    "{why:#}, and its snapshot lacks the last writes (segue upgrade rollback --accept-losses continues anyway)"
+                    save == FinalSave::Presumed,
+                    "{why:#}, and its snapshot may lack the last writes (segue upgrade rollback --accept-losses continues anyway)"
                 );
                 self.use_snapshot(original, Some(&why))
             }

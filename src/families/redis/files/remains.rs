@@ -32,6 +32,8 @@ pub(crate) struct FileEvidence<'a> {
     pub polled: &'a PolledFiles,
     /// The value of `appendonly` at its last shutdown, if it has logged that.
     pub had_log_at_exit: Option<bool>,
+    /// Whether it has logged a save in that shutdown.
+    pub has_saved_at_exit: bool,
     /// The append-only file that it has logged as the last one that it has begun.
     pub last_part: Option<&'a str>,
 }
@@ -55,6 +57,8 @@ pub(crate) struct LastLog {
     seen_at: Option<SystemTime>,
     /// Whether the server is known to have used them until it exited.
     was_used_to_the_end: bool,
+    /// See [`FileEvidence::has_saved_at_exit`].
+    has_saved_at_exit: bool,
 }
 
 impl FileEvidence<'_> {
@@ -63,6 +67,7 @@ impl FileEvidence<'_> {
             part: self.last_part.map(str::to_owned),
             seen_at: self.of_log().seen_at,
             was_used_to_the_end: self.had_log_at_exit == Some(true),
+            has_saved_at_exit: self.has_saved_at_exit,
         }
     }
 
@@ -117,8 +122,12 @@ impl DataFiles {
             if let Some(part) = last_log.part.as_deref().filter(|part| !self.has_part(dir, part)) {
                 return Ok(StoredData::ReplacedLog { part: part.to_owned() });
             }
-            let has_later_snapshot = self.may_be_ahead_of_log(dir, last_log);
-            return Ok(StoredData::Log { age: age(self.appended_at(dir)), bytes, has_later_snapshot });
+            return Ok(StoredData::Log {
+                age: age(self.appended_at(dir)),
+                bytes,
+                has_later_snapshot: self.may_be_ahead_of_log(dir, last_log),
+                has_final_save: last_log.has_saved_at_exit && self.is_snapshot_begun_after_log(dir),
+            });
         }
         let snapshot = dir.join(&self.snapshot);
         if !snapshot.try_exists().with_context(|| format!("cannot read {}", dir.display()))? {
@@ -153,10 +162,6 @@ impl DataFiles {
     /// Returns whether the snapshot has every write in the append-only files, even if it was saved in the background.
     pub(super) fn has_much_later_snapshot(&self, dir: &Path) -> bool {
         self.is_saved_after(dir, self.appended_at(dir) + FORK_LAG_MAX)
-    }
-
-    pub(super) fn is_saved_before_poll(&self, dir: &Path, polled_at: SystemTime) -> bool {
-        saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at + POLL_MARGIN < polled_at)
     }
 
     fn is_log_outdated(&self, dir: &Path) -> bool {
@@ -243,6 +248,7 @@ impl<'a> FileEvidence<'a> {
             recorded_at: None,
             polled,
             had_log_at_exit: None,
+            has_saved_at_exit: false,
             last_part: None,
         }
     }
@@ -364,7 +370,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             fs::File::create(dir.path().join("appendonly.aof")).unwrap().set_modified(appended_at).unwrap();
             let files = DataFiles::of(&Settings::new());
-            let last_log = LastLog { part: None, seen_at, was_used_to_the_end };
+            let last_log = LastLog { seen_at, was_used_to_the_end, ..LastLog::default() };
             assert!(!files.may_be_ahead_of_log(dir.path(), &last_log));
             fs::write(dir.path().join("dump.rdb"), "REDIS0009").unwrap();
             assert_eq!(files.may_be_ahead_of_log(dir.path(), &last_log), expected);

@@ -594,12 +594,12 @@ impl Node<'_> {
             let original = self.request.accepts_losses.then(|| record.data.unused_original(dir));
             let save = if record.skips_save {
                 FinalSave::Skipped
-            } else if record.is_prepared && !self.request.is_only_copy {
+            } else if self.request.has_final_save || record.is_prepared && !self.request.is_only_copy {
                 FinalSave::Done
+            } else if self.request.accepts_losses {
+                FinalSave::Presumed
             } else {
-                service
-                    .account
-                    .run(|| Ok(FinalSave::unproven(&record.data, dir, self.request.log_ahead_at)))?
+                FinalSave::Unknown
             };
             let fitted = service.account.run(|| refit.for_only_copy(save, original.as_deref()));
             return fitted

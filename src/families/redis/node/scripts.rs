@@ -6,7 +6,6 @@ use std::{
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::Command,
-    time::{Duration, UNIX_EPOCH},
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -17,7 +16,7 @@ use segue_hosts::{
     account::Account,
     command,
     helper::Reporter,
-    hooks::{CONVERT, LOG_AHEAD_VARIABLE, SAVED_VARIABLE, SNAPSHOT_VARIABLE, STORE_VARIABLE},
+    hooks::{CONVERT, NEEDS_LOG_VARIABLE, SAVED_VARIABLE, SNAPSHOT_VARIABLE, STORE_VARIABLE},
     packages::Packages,
     process::{Process, is_listened_at},
     supervisor::Entry,
@@ -296,17 +295,14 @@ fn convert_only_copy(release: &Release, dir: &Path) -> Result<()> {
         return Ok(());
     }
     data.appends = !data.append_only(dir).is_empty();
+    let refit = refit(release, dir, data, &reporter);
     let save = if env::var_os(SAVED_VARIABLE).is_some() {
         FinalSave::Done
+    } else if env::var_os(NEEDS_LOG_VARIABLE).is_some() {
+        FinalSave::Unknown
     } else {
-        let log_ahead_ms = env::var(LOG_AHEAD_VARIABLE).ok().and_then(|ms| ms.parse().ok());
-        FinalSave::unproven(
-            &data,
-            dir,
-            log_ahead_ms.and_then(|ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms))),
-        )
+        FinalSave::Presumed
     };
-    let refit = refit(release, dir, data, &reporter);
     Account::own().run(|| refit.for_only_copy_of_either_kind(save)).map_err(|why| {
         anyhow!("the master would start empty, because {why:#}; its files are unchanged, so start it with its last release again")
     })

@@ -104,7 +104,6 @@ impl PersistenceWatch {
             is_log_off: !appends,
             written_until,
             unsaved_changes: info.number("rdb_changes_since_last_save"),
-            is_saving: info.is_set("rdb_bgsave_in_progress"),
             fails_to_save: info.has_failed_save() && !info.is_set("rdb_bgsave_in_progress")
                 || full_syncs.saturating_sub(self.full_syncs_before) >= FAILED_SYNCS_MAX,
             fails_to_rewrite: appends && info.get("aof_last_bgrewrite_status") == Some("err"),
@@ -304,15 +303,6 @@ mod tests {
         assert!(!is_current(&[rewriting]) && !is_current(&[LOG, "", rewriting]));
         assert!(!is_current(&[LOG, &format!("run_id:second\n{rewriting}")]));
         assert!(!is_current(&[LOG, &format!("aof_last_write_status:err\n{LOG}")]));
-    }
-
-    #[test]
-    fn a_log_is_ahead_of_the_snapshots_only_with_changes_that_no_save_may_cover() {
-        let is_ahead = |fields: &str| known_after(&[fields]).log_ahead_at().is_some();
-        let changed = "rdb_changes_since_last_save:1\n";
-        assert!(is_ahead(&format!("{changed}{LOG}")));
-        assert!(!is_ahead(&format!("rdb_bgsave_in_progress:1\n{changed}{LOG}")));
-        assert!(!is_ahead(changed) && !is_ahead(LOG));
     }
 
     fn sizes(offset: u64, bytes: u64, buffered: u64) -> String {

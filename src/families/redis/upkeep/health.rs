@@ -233,6 +233,14 @@ pub fn had_aof_at_exit(log: &str) -> Option<bool> {
     (has_exited && is_shown).then_some(has_synced)
 }
 
+/// Returns whether the `log` ends with a shutdown that has saved a snapshot.
+pub fn has_saved_at_exit(log: &str) -> bool {
+    let Some((_, shutdown)) = log.rsplit_once("User requested shutdown") else { return false };
+    let Some((_, save)) = shutdown.split_once("Saving the final RDB snapshot") else { return false };
+    save.contains("DB saved on disk")
+        && save.lines().last().is_some_and(|line| line.contains("ready to exit"))
+}
+
 /// Returns the name of the append-only file that the last process in the `log` has begun with its latest rewrite. Releases before
 /// 7.0 have no such files.
 pub fn last_aof_part(log: &str) -> Option<&str> {
@@ -344,6 +352,23 @@ mod tests {
         let next_start = "8:M 04 Jan 2027 10:00:02.000 * Ready to accept connections\n";
         for lines in [&[request, exit][..], &[request, save, exit, next_start]] {
             assert_eq!(had_aof_at_exit(&lines.concat()), None, "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_successful_save_of_the_last_shutdown_counts_as_final() {
+        let [request, save, saved, exit] = [
+            "7:M 04 Jan 2027 10:00:00.000 * User requested shutdown...\n",
+            "7:M 04 Jan 2027 10:00:00.000 * Saving the final RDB snapshot before exiting.\n",
+            "7:M 04 Jan 2027 10:00:01.000 * DB saved on disk\n",
+            "7:M 04 Jan 2027 10:00:01.000 # Redis is now ready to exit, bye bye...\n",
+        ];
+        assert!(has_saved_at_exit(&[request, save, saved, exit].concat()));
+        let forced = [request, save, exit];
+        let in_background = [request, saved, exit];
+        let earlier = [request, save, saved, exit, request, exit];
+        for lines in [&forced[..], &in_background, &earlier, &[request, save, saved]] {
+            assert!(!has_saved_at_exit(&lines.concat()), "{lines:?}");
         }
     }
 
