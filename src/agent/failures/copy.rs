@@ -45,6 +45,7 @@ impl Round<'_> {
         Some(DataCopy {
             yielded_to: demoted.and_then(|(own, _)| self.node.followed_node(own)),
             has_led_to_the_end: if loaded.is_some() { leads } else { led_when_last_seen },
+            ends_with_own_term: sightings.ends_with_own_term(),
             had_log: known.as_ref().is_some_and(|known| known.has_current_log),
             keys: known.as_ref().map(|known| known.keys),
             expiring_keys: known.map(|known| known.expiring_keys).filter(|keys| *keys > 0),

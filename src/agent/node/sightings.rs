@@ -103,6 +103,11 @@ impl Sightings {
         self.restarts.get(RESTARTS_MAX - 1).is_some_and(|at| now.saturating_sub(*at) <= RESTARTS_PERIOD)
     }
 
+    /// See [`DataCopy::ends_with_own_term`](segue_upgrade::rollback::repairs::DataCopy::ends_with_own_term).
+    pub fn ends_with_own_term(&self) -> bool {
+        self.led_at.is_some() && self.led_at == self.led_as_agreed_at && self.led_at == self.in_sync_at()
+    }
+
     /// Returns the latest time up to which the server is known to have had its shard's writes.
     pub fn in_sync_at(&self) -> Option<Duration> {
         self.led_as_agreed_at.max(self.followed.as_ref().map(|(at, _)| *at))

@@ -44,6 +44,7 @@ pub(super) fn select(revival: &Revival, shard: &[PeerName], kept_files: &KeptFil
     let prefers_master = revival.copies.get(&revival.master).is_some_and(|own| own.unsaved_changes == 0);
     let is_preferred = |node: &PeerName| (*node == revival.master) == prefers_master;
     let node = choices().map(|chosen| &chosen.node).min_by_key(|node| !is_preferred(node));
+    let node = node.map(|node| if is_ahead_by_wrong_clock(revival, node) { &revival.master } else { node });
     let Some((node, copy)) = node.and_then(|node| revival.copies.get_key_value(node)) else {
         return Selection { chosen: None, doubts: Vec::new() };
     };
@@ -66,6 +67,19 @@ pub(super) fn select(revival: &Revival, shard: &[PeerName], kept_files: &KeptFil
     let is_proven = doubts.is_empty() && newer_kept_files(revival, copy, kept_files).is_empty();
     let assurance = weakest.filter(|_| is_proven).unwrap_or(Assurance::Accepted);
     Selection { chosen: Some(ChosenCopy { node: node.clone(), copy: copy.clone(), assurance }), doubts }
+}
+
+/// Returns whether the copy of the master's predecessor may only look like the newer one. It has none of the master's writes, and
+/// if their hosts' clocks disagree, both of the master's may be behind.
+fn is_ahead_by_wrong_clock(revival: &Revival, node: &PeerName) -> bool {
+    let Some((own, other)) = revival.copies.get(&revival.master).zip(revival.copies.get(node)) else {
+        return false;
+    };
+    let offsets = own.clock_offset_ms.zip(other.clock_offset_ms);
+    let do_clocks_disagree =
+        offsets.is_some_and(|(own_ms, other_ms)| own_ms.abs_diff(other_ms) > TIME_MARGIN_MS);
+    let has_all_own_writes = own.is_current && own.obstacle.is_none();
+    do_clocks_disagree && has_all_own_writes && other.ends_with_own_term && !shares_history(own, other)
 }
 
 /// Rules out the copy of a master that has restarted without the data of a replica: one that is `withheld` from it, or a running

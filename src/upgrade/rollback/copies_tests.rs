@@ -93,6 +93,21 @@ fn a_copy_that_looks_older_on_only_one_clock_is_not_given_up() {
 }
 
 #[test]
+fn a_predecessor_replaces_a_master_with_a_log_only_if_their_clocks_agree() {
+    let led_at_ms = Some(FAILED_AT_S * 1000);
+    let predecessor =
+        DataCopy { led_at_ms, ends_with_own_term: true, clock_offset_ms: Some(0), ..log(FAILED_AT_S) };
+    let empty = DataCopy { source: CopySource::Nothing, ..DataCopy::default() };
+    let outcome = |offset_ms: u64| {
+        let master = DataCopy { clock_offset_ms: Some(-offset_ms.cast_signed()), ..log(FAILED_AT_S - 10) };
+        choice(&[master, predecessor.clone(), empty.clone()])
+    };
+    assert_eq!(outcome(TIME_MARGIN_MS), "n2 Newest []");
+    // The master's host was suspended, and its time of day is behind too.
+    assert_eq!(outcome(TIME_MARGIN_MS + 1), r#"n1 Accepted ["n2"]"#);
+}
+
+#[test]
 fn if_the_clocks_disagree_the_doubts_are_about_the_copy_that_is_used() {
     let timed = |copy, at_s: u64, offset_s: i64| {
         let at_ms = Some(at_s * 1000);

@@ -194,6 +194,9 @@ pub struct DataCopy {
     /// Whether the server was accepting writes when the sidecar last saw it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_led_to_the_end: bool,
+    /// Whether the server was the agreed master when it last accepted writes, and has not been seen to replicate since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ends_with_own_term: bool,
     /// The node to which somebody had pointed the failed master's running server when the sidecar last saw it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub yielded_to: Option<PeerName>,
