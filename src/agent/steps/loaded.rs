@@ -36,6 +36,9 @@ struct Load {
     /// Whether that count is derived from the last poll of a server that has failed.
     #[serde(default)]
     is_from_poll: bool,
+    /// Whether the latest attempt at a stop has taken that count.
+    #[serde(default)]
+    is_from_last_stop: bool,
     /// The directories with the files from each stop, oldest first.
     kept: Vec<PathBuf>,
     shortfall: Option<Shortfall>,
@@ -117,12 +120,16 @@ impl StepContext<'_> {
 
     pub(super) fn record_count(&self, count: Option<KeyCount>) {
         if count.is_some() {
-            self.change_load(|load| (load.count, load.is_from_poll) = (count, false));
+            self.change_load(|load| {
+                load.count = count;
+                load.is_from_poll = false;
+                load.is_from_last_stop = true;
+            });
         }
     }
 
     pub(super) fn has_counted_at_stop(&self) -> bool {
-        self.load().is_some_and(|load| load.count.is_some() && !load.is_from_poll)
+        self.load().is_some_and(|load| load.is_from_last_stop)
     }
 
     /// Records the keys that the `copy` of a failed server must have.
@@ -185,6 +192,9 @@ impl StepContext<'_> {
 
     /// Uses up the count of a stop that the server has survived, or after which something else has started it.
     pub(super) async fn settle_count(&self) {
+        if self.has_counted_at_stop() {
+            self.change_load(|load| load.is_from_last_stop = false);
+        }
         let _applies_to_the_next_start = self.compare_keys().await;
     }
 

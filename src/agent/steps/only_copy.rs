@@ -77,24 +77,20 @@ impl StepContext<'_> {
         let Some(upkeep) = self.node.upkeep().filter(|_| run.is_only_copy || self.has_only_copy()) else {
             return false;
         };
-        let is_vouched_for = if run.is_only_copy {
-            self.chosen_files() == Some(FileKind::Snapshot)
-        } else {
-            self.has_stopped_with_proof()
-        };
-        is_vouched_for || {
-            let examined = files::examine(self.node, upkeep, &self.transaction, self.old_store()).await;
-            matches!(examined, Ok(StoredData::Log { has_final_save: true, .. }))
+        if self.has_stopped_with_proof() || self.chosen_files() == Some(FileKind::Snapshot) {
+            return true;
         }
+        let examined = files::examine(self.node, upkeep, &self.transaction, self.old_store()).await;
+        matches!(examined, Ok(StoredData::Log { has_final_save: true, .. }))
     }
 
-    /// Returns whether a step has ended the last process while its files had every write. The built-in stop counts the keys only then.
+    /// Returns whether a step has ended the last process while its files had every write. Only such a stop counts the keys.
     fn has_stopped_with_proof(&self) -> bool {
-        if self.upgrade.hooks.stop.is_built_in() {
-            return self.has_counted_at_stop();
-        }
-        let sightings = self.node.sightings.lock();
-        sightings.saved_pid.is_some() && sightings.accounted_run == sightings.last_run()
+        let is_hook_proven = || {
+            let sightings = self.node.sightings.lock();
+            sightings.saved_pid.is_some() && sightings.accounted_run == sightings.last_run()
+        };
+        self.has_counted_at_stop() && (self.upgrade.hooks.stop.is_built_in() || is_hook_proven())
     }
 
     /// Returns `None` unless the `stop` hook runs during a pause of writes. Until its save has succeeded, such a stop can still be
