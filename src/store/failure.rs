@@ -91,6 +91,8 @@ pub struct LastKnown {
     pub unsaved_changes: u64,
     /// Whether its saves or its replicas' full syncs keep failing.
     pub fails_to_save: bool,
+    /// Whether the latest write to its log has failed.
+    pub fails_to_append: bool,
     /// Whether the latest rewrite of its log has failed.
     pub fails_to_rewrite: bool,
     /// For how long a replica had been without its link. `None` if it has had none since it started.

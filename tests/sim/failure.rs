@@ -69,6 +69,7 @@ impl World {
             written_until: server.data.offset,
             unsaved_changes: server.data.offset.saturating_sub(server.saved.0.offset),
             fails_to_save: !self.can_save(at),
+            fails_to_append: false,
             fails_to_rewrite: false,
             unlinked_for: server.linked_at.map(|linked_at| Duration::from_millis(self.now - linked_at)),
         });

@@ -8,7 +8,7 @@ use segue_store::{
     cause::{Cause, StepError},
     control::DataPlan,
     driver::StoreStatus,
-    failure::{KeepScope, Presence, StoredData},
+    failure::{FileKind, KeepScope, Presence, StoredData},
     upkeep::{Adapter, Restart, Upkeep},
 };
 use segue_upgrade::{
@@ -252,10 +252,22 @@ impl StepContext<'_> {
         if !self.is_chosen() || has_log && is_failing {
             return Ok(is_failing);
         }
+        if self.must_kill_for_log(upkeep) {
+            return Ok(true);
+        }
         self.check_only_copy().await.map_err(StepError::Failed)?;
         run.stopped_run.clone_from(&own.run_id);
         self.prepare_stop(&own, run).await?;
         Ok(false)
+    }
+
+    /// Returns whether a server that runs on its chosen log again, after a failed conversion, can't write and so can't be stopped.
+    /// Another attempt at that log is worthwhile once the operator has accepted losses.
+    fn must_kill_for_log(&self, upkeep: &dyn Upkeep) -> bool {
+        let known = upkeep.last_known().unwrap_or_default();
+        let may_be_killed = known.has_current_log && known.fails_to_save
+            || known.fails_to_append && self.transaction.waives(CauseCode::ONLY_COPY);
+        may_be_killed && self.chosen_files() == Some(FileKind::Log) && self.transaction.accepts_losses()
     }
 
     /// Returns whether a supervisor has let the server accept writes since its files were compared, which its replicas may now have.

@@ -293,7 +293,7 @@ fn await_rest(site: &Site) -> Result<()> {
 }
 
 /// Makes every save of a server fail, because no snapshot can be renamed to a directory.
-fn obstruct_saves(server: &Node) -> Result<PathBuf> {
+pub(super) fn obstruct_saves(server: &Node) -> Result<PathBuf> {
     let snapshot = server.dir.join("dump.rdb");
     let _absent = fs::remove_file(&snapshot);
     fs::create_dir(&snapshot)?;

@@ -3,12 +3,13 @@
 use std::{path::PathBuf, process::Command, time::Duration};
 
 use super::{
-    only_copy::{shut_down, upgraded_with_sample_hook},
+    only_copy::{obstruct_saves, shut_down, upgraded_with_sample_hook},
     *,
 };
 
 const NEW: &str = "redis-8.0";
 const CONFIG: &str = "appendonly yes\nsave 3600 1\n";
+const ROLLBACK: &str = "upgrade rollback --wait --timeout 3m";
 
 /// Returns a single server whose append-only files `old` can't load as they are.
 fn upgraded(old: &'static str, has_hook: bool) -> Result<Site> {
@@ -111,6 +112,9 @@ fn crashed_after_fork(has_hook: bool) -> Result<Site> {
 #[test]
 fn a_new_release_that_still_starts_saves_a_log_that_can_not_be_converted() -> Result<()> {
     let site = crashed_after_fork(false)?;
+    // The server's log then doesn't show the save of its next stop.
+    let config = &site.nodes[0].file();
+    fs::write(config, fs::read_to_string(config)? + "loglevel warning\n")?;
     let said = site.upgrade("rollback")?;
     assert_all_run(&site, "redis-7.0")?;
     assert_eq!(site.nodes[0].ask::<u8>("EXISTS kept late")?, 2, "{said}");
@@ -121,7 +125,7 @@ fn a_new_release_that_still_starts_saves_a_log_that_can_not_be_converted() -> Re
 fn the_sample_hook_replaces_such_a_log_only_with_consent_and_the_result_lists_it() -> Result<()> {
     let site = crashed_after_fork(true)?;
     let parts = ["its snapshot may lack the last writes", "--accept-losses"];
-    assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 3m"), &parts)?;
+    assert_fails_with(site.segue(0, ROLLBACK), &parts)?;
 
     let said = site.upgrade("rollback --accept-losses")?;
     assert_all_run(&site, "redis-7.0")?;
@@ -131,5 +135,17 @@ fn the_sample_hook_replaces_such_a_log_only_with_consent_and_the_result_lists_it
     let is_listed_log =
         |dir: PathBuf| dir.join("appendonlydir").exists() && result.contains(&*dir.to_string_lossy());
     ensure!(entries.any(is_listed_log), "{said}");
+    Ok(())
+}
+
+#[test]
+fn consent_ends_the_rollback_of_a_new_release_that_starts_but_can_not_save() -> Result<()> {
+    let site = crashed_after_fork(false)?;
+    let server = &site.nodes[0];
+    obstruct_saves(server)?;
+    assert_fails_with(site.segue(0, ROLLBACK), &["can't be converted", "--accept-losses"])?;
+    site.upgrade("rollback --accept-losses")?;
+    assert_all_run(&site, "redis-7.0")?;
+    assert_eq!(server.ask::<u8>("EXISTS kept late")?, 2);
     Ok(())
 }

@@ -106,6 +106,7 @@ impl PersistenceWatch {
             unsaved_changes: info.number("rdb_changes_since_last_save"),
             fails_to_save: info.has_failed_save() && !info.is_set("rdb_bgsave_in_progress")
                 || full_syncs.saturating_sub(self.full_syncs_before) >= FAILED_SYNCS_MAX,
+            fails_to_append: appends && info.get("aof_last_write_status") == Some("err"),
             fails_to_rewrite: appends && info.get("aof_last_bgrewrite_status") == Some("err"),
             unlinked_for: match down_for {
                 _ if status.link_up => Some(Duration::ZERO),
