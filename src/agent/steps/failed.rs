@@ -461,7 +461,8 @@ impl StepContext<'_> {
     /// so it covers the sample hook too, and survives a restart of the sidecar.
     pub(super) async fn report_replaced_log(&self, run: &StepRun<'_>) -> Result<(), StepError> {
         let Some(upkeep) = self.node.upkeep().filter(|_| self.repairs_servers()) else { return Ok(()) };
-        if !run.is_only_copy && !self.has_only_copy() {
+        let is_only_copy = run.is_only_copy || self.has_only_copy();
+        if !is_only_copy || run.has_final_save {
             return Ok(());
         }
         let clues = self.old_store().map(|old| old.clues(self.node));

@@ -190,7 +190,8 @@ impl StepContext<'_> {
         Ok(())
     }
 
-    /// Uses up the count of a stop that the server has survived, or after which something else has started it.
+    /// Uses up the count of a stop that the server has survived, or after which something else has started it. That stop no longer
+    /// vouches for the files either.
     pub(super) async fn settle_count(&self) {
         if self.has_counted_at_stop() {
             self.change_load(|load| load.is_from_last_stop = false);
