@@ -126,7 +126,9 @@ fn of_content(
 ) -> Option<Reason> {
     let lost = || (DataLoss::Lost, format!("content that {} can't hold was omitted", transaction.from));
     if repairs.is_some_and(|repairs| !repairs.omissions.is_empty()) {
-        return Some(lost());
+        // An append-only file also has the writes of content that no longer exists.
+        let (loss, fact) = lost();
+        return Some((loss, format!("{fact}, unless clients had already deleted it")));
     }
     let Some(consent) = status.facts.as_ref().and_then(|facts| facts.consent.as_ref()) else {
         return (transaction.losses > 0).then(lost);

@@ -77,6 +77,15 @@ fn a_missing_last_check_casts_doubt() {
 }
 
 #[test]
+fn content_that_was_omitted_from_files_may_have_been_deleted_before() {
+    let line = last_line(&Repairs { omissions: ["n1".into()].into(), ..Repairs::default() });
+    assert!(
+        line.starts_with("Data was lost") && line.contains("unless clients had already deleted it"),
+        "{line}"
+    );
+}
+
+#[test]
 fn kept_files_are_listed_and_cast_doubt() {
     let kept_files = [("n1".into(), ["/data/kept-by-rollback-1".to_owned()].into())].into();
     let line = last_line(&Repairs { kept_files, ..Repairs::default() });
