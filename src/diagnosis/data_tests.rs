@@ -90,7 +90,8 @@ fn kept_files_are_listed_and_cast_doubt() {
     let kept_files = [("n1".into(), ["/data/kept-by-rollback-1".to_owned()].into())].into();
     let line = last_line(&Repairs { kept_files, ..Repairs::default() });
     assert!(line.starts_with("It is not known"), "{line}");
-    assert!(line.contains("on n1 in /data/kept-by-rollback-1 (start a server only on a copy"), "{line}");
+    let advice = segue_api::data::KEPT_FILES_ADVICE;
+    assert!(line.ends_with(&format!("on n1 in /data/kept-by-rollback-1 ({advice}).")), "{line}");
 }
 
 #[test]

@@ -461,8 +461,7 @@ impl StepContext<'_> {
     /// so it covers the sample hook too, and survives a restart of the sidecar.
     pub(super) async fn report_replaced_log(&self, run: &StepRun<'_>) -> Result<(), StepError> {
         let Some(upkeep) = self.node.upkeep().filter(|_| self.repairs_servers()) else { return Ok(()) };
-        let is_only_copy = run.is_only_copy || self.has_only_copy();
-        if !is_only_copy || run.has_final_save {
+        if run.has_final_save || !self.relies_on_own_files(run) {
             return Ok(());
         }
         let clues = self.old_store().map(|old| old.clues(self.node));

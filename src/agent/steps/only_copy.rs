@@ -32,6 +32,11 @@ impl StepContext<'_> {
         only_copy::restart(node, upgrade, transaction, node.target_generation(transaction)).is_some()
     }
 
+    /// Like [`Self::has_only_copy`], but also if this step has found no master that could replace the files.
+    pub(super) fn relies_on_own_files(&self, run: &StepRun<'_>) -> bool {
+        run.is_only_copy || self.has_only_copy()
+    }
+
     /// Refuses a stop that couldn't have its proof. That includes the stop with which a failed upgrade is undone.
     pub(super) async fn check_only_copy(&self) -> Result<(), Cause> {
         let Self { upgrade, transaction, .. } = self;
@@ -74,7 +79,7 @@ impl StepContext<'_> {
 
     /// Returns whether a snapshot that is later than the only copy's append-only files is known to have all of their writes.
     pub(super) async fn has_final_save(&self, run: &StepRun<'_>) -> bool {
-        let Some(upkeep) = self.node.upkeep().filter(|_| run.is_only_copy || self.has_only_copy()) else {
+        let Some(upkeep) = self.node.upkeep().filter(|_| self.relies_on_own_files(run)) else {
             return false;
         };
         if self.has_stopped_with_proof() || self.chosen_files() == Some(FileKind::Snapshot) {

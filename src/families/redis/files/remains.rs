@@ -197,12 +197,11 @@ impl DataFiles {
     /// # Errors
     /// A file can be neither linked nor copied.
     pub fn keep(&self, dir: &Path, scope: KeepScope) -> Result<Option<PathBuf>> {
-        let mut names = self.all(dir);
-        match scope {
-            KeepScope::All => {}
-            KeepScope::Snapshot => names.retain(|name| *name == self.snapshot),
-            KeepScope::ReplacedLog => return Ok(self.replaced_log(dir)),
+        if scope == KeepScope::ReplacedLog {
+            return Ok(self.replaced_log(dir));
         }
+        let mut names = self.all(dir);
+        names.retain(|name| scope == KeepScope::All || *name == self.snapshot);
         // Whatever else is in the snapshot's place must not prevent the log from being kept.
         names.retain(|name| *name != self.nodes && !dir.join(name).is_dir());
         if names.is_empty() {

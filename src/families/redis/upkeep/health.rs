@@ -223,22 +223,28 @@ pub fn end_in(log: &str, pid: u64) -> LoggedEnd {
     LoggedEnd { end: end_after(&own_lines), successors: successors.len() }
 }
 
+/// The line with which a shutdown begins its save.
+const FINAL_SAVE: &str = "Saving the final RDB snapshot";
+
 /// Returns whether the server had an append-only file to sync, if the `log` ends with a shutdown that shows that.
 pub fn had_aof_at_exit(log: &str) -> Option<bool> {
-    let (_, shutdown) = log.rsplit_once("User requested shutdown")?;
-    let has_exited = shutdown.lines().last().is_some_and(|line| line.contains("ready to exit"));
+    let shutdown = final_shutdown(log)?;
     let has_synced = shutdown.contains("fsync() on the AOF");
     // Both lines have the same log level.
-    let is_shown = has_synced || shutdown.contains("Saving the final RDB snapshot");
-    (has_exited && is_shown).then_some(has_synced)
+    let is_shown = has_synced || shutdown.contains(FINAL_SAVE);
+    is_shown.then_some(has_synced)
 }
 
 /// Returns whether the `log` ends with a shutdown that has saved a snapshot.
 pub fn has_saved_at_exit(log: &str) -> bool {
-    let Some((_, shutdown)) = log.rsplit_once("User requested shutdown") else { return false };
-    let Some((_, save)) = shutdown.split_once("Saving the final RDB snapshot") else { return false };
-    save.contains("DB saved on disk")
-        && save.lines().last().is_some_and(|line| line.contains("ready to exit"))
+    let save = final_shutdown(log).and_then(|shutdown| shutdown.split_once(FINAL_SAVE));
+    save.is_some_and(|(_, outcome)| outcome.contains("DB saved on disk"))
+}
+
+/// Returns the lines of the last shutdown, if the `log` ends with the server's exit.
+fn final_shutdown(log: &str) -> Option<&str> {
+    let (_, shutdown) = log.rsplit_once("User requested shutdown")?;
+    shutdown.lines().last()?.contains("ready to exit").then_some(shutdown)
 }
 
 /// Returns the name of the append-only file that the last process in the `log` has begun with its latest rewrite. Releases before
