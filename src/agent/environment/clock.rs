@@ -10,7 +10,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use segue_base::boot_time;
-use segue_upgrade::{state::State, steps::Timestamp, transaction::Transaction};
+use segue_upgrade::{
+    rollback::queries::RepairQueries, state::State, steps::Timestamp, transaction::Transaction,
+};
 
 #[async_trait]
 pub trait Clock: Send + Sync {
@@ -105,7 +107,10 @@ impl UpgradeClock {
     /// Returns the current time on a transaction's agreed clock. That clock keeps running after the transaction has finished.
     pub fn time_of(&self, transaction: &Transaction, now: Instant) -> Timestamp {
         let asked = transaction.pending.iter().map(|pending| pending.asked_at);
-        let agreed = asked.chain([transaction.started_at, transaction.topology.seen_at]);
+        // The nodes date their copies for a revival, so a clock that lags has to catch up before that.
+        let revivals = transaction.repairs().into_iter().flat_map(|repairs| &repairs.revivals);
+        let begun = revivals.map(|revival| Timestamp(revival.began_at_ms));
+        let agreed = asked.chain(begun).chain([transaction.started_at, transaction.topology.seen_at]);
         let agreed = agreed.max().unwrap_or_default();
         let mut base = self.base.lock();
         let own = base.filter(|base| base.transaction == transaction.id);
@@ -145,5 +150,16 @@ mod tests {
         running.topology.seen_at = Timestamp(20_000);
         assert_eq!([9000, 9001].map(|ms| time(&running, ms)), [20_000, 20_001]);
         assert_eq!(time(&transaction(2, 100), 9100), 100, "the next upgrade begins anew");
+    }
+
+    #[test]
+    fn a_clock_that_lags_catches_up_with_a_revival() {
+        let mut stored = serde_json::to_value(transaction(1, 5000)).unwrap();
+        stored["observed"] = serde_json::json!({ "repairs": { "revivals": [{
+            "number": 1, "master": "n1", "outage": "down", "began_at_ms": 60_000,
+            "copies": {}, "is_fenced": false, "has_failed_copy": false,
+        }] } });
+        let reviving = serde_json::from_value(stored).unwrap();
+        assert_eq!(UpgradeClock::default().time_of(&reviving, Instant::now()), Timestamp(60_000));
     }
 }

@@ -35,7 +35,8 @@ pub(super) struct Selection {
 /// Selects the copy to start from. `shard` has all nodes, including those that have not answered.
 ///
 /// A sidecar's reading of the upgrade's clock lags after a restart or a suspension, and a host's time of day may be wrong. Either
-/// would make a copy look older than it is, so a proof must hold on both clocks.
+/// would make a copy look older than it is, so a proof must hold on both clocks. Both may also be behind at once, so it must not
+/// rest on the times of two nodes whose clocks disagree.
 pub(super) fn select(revival: &Revival, shard: &[PeerName], kept_files: &KeptFiles) -> Selection {
     let clocks = [&by_time_of_day(revival), revival];
     let selections = clocks.map(|timed| select_on_one_clock(timed, shard));
@@ -75,11 +76,15 @@ fn is_ahead_by_wrong_clock(revival: &Revival, node: &PeerName) -> bool {
     let Some((own, other)) = revival.copies.get(&revival.master).zip(revival.copies.get(node)) else {
         return false;
     };
-    let offsets = own.clock_offset_ms.zip(other.clock_offset_ms);
-    let do_clocks_disagree =
-        offsets.is_some_and(|(own_ms, other_ms)| own_ms.abs_diff(other_ms) > TIME_MARGIN_MS);
     let has_all_own_writes = own.is_current && own.obstacle.is_none();
-    do_clocks_disagree && has_all_own_writes && other.ends_with_own_term && !shares_history(own, other)
+    let is_predecessor = other.ends_with_own_term && !shares_history(own, other);
+    has_all_own_writes && is_predecessor && clock_conflict(own, other).is_some()
+}
+
+/// Returns how far the clocks of two copies' nodes disagree, if that is too much for their times to prove anything.
+fn clock_conflict(copy: &DataCopy, other: &DataCopy) -> Option<Duration> {
+    let difference_ms = copy.clock_offset_ms?.abs_diff(other.clock_offset_ms?);
+    (difference_ms > TIME_MARGIN_MS).then(|| Duration::from_millis(difference_ms))
 }
 
 /// Rules out the copy of a master that has restarted without the data of a replica: one that is `withheld` from it, or a running
@@ -151,11 +156,16 @@ fn by_time_of_day(revival: &Revival) -> Revival {
 
 fn select_on_one_clock(revival: &Revival, shard: &[PeerName]) -> Selection {
     let Revival { master, copies, .. } = revival;
-    if let Some(copy) = complete_copy(revival) {
+    let complete = complete_copy(revival);
+    let may_hide_term = |own: &DataCopy, other: &DataCopy| {
+        (other.source == CopySource::Log || other.led_at_ms.is_some()) && is_succession_unknown(own, other)
+    };
+    if let Some(copy) = complete.filter(|own| !copies.values().any(|other| may_hide_term(own, other))) {
         let chosen = ChosenCopy { node: master.clone(), copy: copy.clone(), assurance: Assurance::Complete };
         return Selection { chosen: Some(chosen), doubts: Vec::new() };
     }
-    let Some((node, copy)) = likely_newest(master, copies) else {
+    let Some((node, copy)) = complete.map(|own| (master, own)).or_else(|| likely_newest(master, copies))
+    else {
         return Selection { chosen: None, doubts: Vec::new() };
     };
     let may_be_newer = |other: &&PeerName| copies.get(*other).is_none_or(|other| !includes(copy, other));
@@ -165,7 +175,7 @@ fn select_on_one_clock(revival: &Revival, shard: &[PeerName]) -> Selection {
     Selection { chosen: Some(ChosenCopy { node: node.clone(), copy: copy.clone(), assurance }), doubts }
 }
 
-/// Returns the failed master's copy if that has all of its writes, and no other server has been written to since.
+/// Returns the failed master's copy if that has all of its writes, and by their times, no other server has been written to since.
 fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
     let own = revival.copies.get(&revival.master).filter(|own| own.is_current && own.obstacle.is_none())?;
     // It is still serving, so any other server that has accepted writes is a second master.
@@ -187,6 +197,13 @@ fn complete_copy(revival: &Revival) -> Option<&DataCopy> {
     };
     let mut others = revival.copies.iter().filter(|(node, _)| **node != revival.master);
     (!others.any(|(_, other)| may_have_led(other) || is_beyond_log(other, own))).then_some(own)
+}
+
+/// Returns whether only the times of clocks that disagree could show that `other` hasn't succeeded the failed master.
+fn is_succession_unknown(own: &DataCopy, other: &DataCopy) -> bool {
+    let has_remained_replica =
+        own.has_led_to_the_end && !other.has_led_to_the_end && shares_history(own, other);
+    !own.is_serving() && !has_remained_replica && clock_conflict(own, other).is_some()
 }
 
 /// Returns whether `copy` has evidently got more from its master than that has logged.
@@ -224,7 +241,7 @@ pub(super) fn hung_successor(revival: &Revival) -> Option<&PeerName> {
         let is_later = if hangs_as_master(own) {
             copy.led_at_ms > own.led_at_ms
         } else {
-            may_have_led_later(revival, node)
+            seems_to_have_led_later(revival, node)
         };
         // After a move by hand, it may have hung before its own sidecar's next poll.
         let has_unseen_role = own.yielded_to.as_ref() == Some(node) && own.seen_at_ms > copy.seen_at_ms;
@@ -233,8 +250,15 @@ pub(super) fn hung_successor(revival: &Revival) -> Option<&PeerName> {
     revival.copies.iter().find(is_successor).map(|(node, _)| node)
 }
 
-/// Returns whether, on either clock, a node's server has accepted writes later than the failed master.
+/// Returns whether a node's server has accepted writes, and isn't known to have stopped that before the failed master.
 pub(super) fn may_have_led_later(revival: &Revival, node: &PeerName) -> bool {
+    let copies = revival.copies.get(&revival.master).zip(revival.copies.get(node));
+    copies.is_some_and(|(own, other)| other.led_at_ms.is_some() && is_succession_unknown(own, other))
+        || seems_to_have_led_later(revival, node)
+}
+
+/// Returns whether, on either clock, a node's server has accepted writes later than the failed master.
+fn seems_to_have_led_later(revival: &Revival, node: &PeerName) -> bool {
     [&by_time_of_day(revival), revival].into_iter().any(|timed| {
         let led_at_ms = |node| timed.copies.get(node).and_then(|copy| copy.led_at_ms);
         led_at_ms(node) > led_at_ms(&revival.master)
@@ -244,7 +268,11 @@ pub(super) fn may_have_led_later(revival: &Revival, node: &PeerName) -> bool {
 /// Returns a server that hangs, and may hold writes that neither its files nor `copy` have. Killing it would destroy them.
 fn hung_with_writes<'a>(revival: &'a Revival, copy: &DataCopy) -> Option<&'a PeerName> {
     let may_hold_writes = |hung: &DataCopy| {
-        let memory = DataCopy { written_at_ms: hung.silent_since_ms, ..DataCopy::default() };
+        let memory = DataCopy {
+            written_at_ms: hung.silent_since_ms,
+            clock_offset_ms: hung.clock_offset_ms,
+            ..DataCopy::default()
+        };
         hung.is_hung && !hung.is_current && !includes(copy, &memory)
     };
     revival.copies.iter().find(|(_, hung)| may_hold_writes(hung)).map(|(node, _)| node)
@@ -252,14 +280,26 @@ fn hung_with_writes<'a>(revival: &'a Revival, copy: &DataCopy) -> Option<&'a Pee
 
 /// Returns whether `copy` is known to be at least as new as `other`.
 fn includes(copy: &DataCopy, other: &DataCopy) -> bool {
+    includes_by_position(copy, other)
+        .unwrap_or_else(|| includes_by_time(copy, other) && clock_conflict(copy, other).is_none())
+}
+
+/// Like [`includes`], but takes the times at face value. That is good enough for a proposal.
+fn seems_to_include(copy: &DataCopy, other: &DataCopy) -> bool {
+    includes_by_position(copy, other).unwrap_or_else(|| includes_by_time(copy, other))
+}
+
+/// Returns `None` if only their times can be compared.
+fn includes_by_position(copy: &DataCopy, other: &DataCopy) -> Option<bool> {
     if other.source == CopySource::Nothing {
-        return true;
+        return Some(true);
     }
-    if let (Some((history, offset)), Some((other_history, other_offset))) = (&copy.position, &other.position)
-        && history == other_history
-    {
-        return offset >= other_offset;
-    }
+    let ((history, offset), (other_history, other_offset)) =
+        copy.position.as_ref().zip(other.position.as_ref())?;
+    (history == other_history).then_some(offset >= other_offset)
+}
+
+fn includes_by_time(copy: &DataCopy, other: &DataCopy) -> bool {
     let times = copy.complete_until_ms.zip(other.written_at_ms);
     times.is_some_and(|(complete_until_ms, other_ms)| {
         other_ms.saturating_add(TIME_MARGIN_MS) <= complete_until_ms
@@ -271,11 +311,12 @@ fn likely_newest<'a>(master: &PeerName, copies: &'a Copies) -> Option<(&'a PeerN
     let is_usable =
         |copy: &DataCopy| copy.obstacle.is_none() && !(has_data && copy.source == CopySource::Nothing);
     let usable = || copies.iter().filter(|(_, copy)| is_usable(copy));
-    let is_outdated =
-        |copy: &DataCopy| usable().any(|(_, other)| includes(other, copy) && !includes(copy, other));
+    let is_outdated = |copy: &DataCopy| {
+        usable().any(|(_, other)| seems_to_include(other, copy) && !seems_to_include(copy, other))
+    };
     usable().max_by_key(|(node, copy)| {
         let includes_all =
-            copies.iter().all(|(other_node, other)| other_node == *node || includes(copy, other));
+            copies.iter().all(|(other_node, other)| other_node == *node || seems_to_include(copy, other));
         let is_running = copy.source == CopySource::Memory;
         // Among equal copies, the one that serves soonest wins.
         let preference = includes_all.then_some((is_running && !copy.restarts, *node == master));
@@ -351,6 +392,7 @@ pub(super) fn describe_doubt(
     };
     let kept = chosen.map(|chosen| newer_kept_files(revival, &chosen.copy, kept_files)).unwrap_or_default();
     let candidates: Vec<_> = shard.iter().map(describe).chain(kept).collect();
+    let conflicts = chosen.map(|chosen| describe_clock_conflicts(revival, chosen)).unwrap_or_default();
     let problem = match chosen {
         None => "the old release can't be started on any copy of its data".to_owned(),
         Some(ChosenCopy { node, copy, .. }) => hung_with_writes(revival, copy).map_or_else(
@@ -359,7 +401,25 @@ pub(super) fn describe_doubt(
         ),
     };
     let Revival { master, outage, .. } = revival;
-    format!("the master {master} {}, and {problem}. The copies: {}", outage.describe(), candidates.join("; "))
+    let (outage, candidates) = (outage.describe(), candidates.join("; "));
+    format!("the master {master} {outage}, and {problem}. The copies: {candidates}{conflicts}")
+}
+
+/// Returns a sentence about the copies whose ages can't be compared with that of the chosen one, if there are any.
+fn describe_clock_conflicts(revival: &Revival, chosen: &ChosenCopy) -> String {
+    let describe = |(node, other): (&PeerName, &DataCopy)| {
+        let conflict = clock_conflict(&chosen.copy, other)?;
+        let difference = humantime::format_duration(Duration::from_secs(conflict.as_secs()));
+        includes_by_position(&chosen.copy, other).is_none().then(|| format!("{node} by {difference}"))
+    };
+    let conflicts: Vec<_> = revival.copies.iter().filter_map(describe).collect();
+    if conflicts.is_empty() {
+        return String::new();
+    }
+    let (node, conflicts) = (&chosen.node, conflicts.join(", and on "));
+    format!(
+        ". The ages are uncertain, because the host's or the sidecar's clock on {node} differs from that on {conflicts}"
+    )
 }
 
 pub(super) fn describe_copy(node: &PeerName, copy: &DataCopy, now_ms: u64) -> String {

@@ -107,6 +107,61 @@ fn a_predecessor_replaces_a_master_with_a_log_only_if_their_clocks_agree() {
     assert_eq!(outcome(TIME_MARGIN_MS + 1), r#"n1 Accepted ["n2"]"#);
 }
 
+/// Returns the copy as a node describes it whose clocks disagree with the others' by `difference_ms`.
+fn with_clocks(difference_ms: u64, copy: DataCopy) -> DataCopy {
+    DataCopy { clock_offset_ms: Some(-difference_ms.cast_signed()), ..copy }
+}
+
+#[test]
+fn a_copy_that_looks_older_on_both_clocks_is_given_up_only_if_those_agree_with_the_others() {
+    let replica = with_clocks(0, DataCopy { complete_until_ms: Some(FAILED_AT_S * 1000), ..memory(9) });
+    let empty = DataCopy { source: CopySource::Nothing, ..DataCopy::default() };
+    let rebooted = DataCopy { is_current: false, ..log(10) };
+    let hung = DataCopy { is_hung: true, silent_since_ms: Some(10_000), ..snapshot(1) };
+    for (master, doubted) in [(rebooted, r#"n2 Accepted ["n1"]"#), (hung, "n2 Accepted []")] {
+        let outcome = |ms| choice(&[with_clocks(ms, master.clone()), replica.clone(), empty.clone()]);
+        assert_eq!(outcome(TIME_MARGIN_MS), "n2 Newest []");
+        assert_eq!(outcome(TIME_MARGIN_MS + 1), doubted);
+    }
+    assert_eq!(choice(&[with_clocks(60_000, snapshot(1)), replica, empty]), "n2 Newest []", "by offset");
+}
+
+#[test]
+fn a_master_s_log_needs_consent_if_only_clocks_that_disagree_rule_out_a_successor() {
+    let own = DataCopy {
+        led_at_ms: Some(FAILED_AT_S * 1000),
+        has_led_to_the_end: true,
+        log_index: Some(index(&[(9, 9)], 9)),
+        ..log(FAILED_AT_S)
+    };
+    let running = DataCopy { written_at_ms: Some(FAILED_AT_S * 1000), ..memory(9) };
+    let beside = |ms, other| revival(&[with_clocks(0, own.clone()), with_clocks(ms, other), running.clone()]);
+    let outcome = |ms, other| choice(&Vec::from_iter(beside(ms, other).copies.into_values()));
+    let former_master = DataCopy { led_at_ms: Some(10_000), ..log(10) };
+    for other in [log(10), former_master.clone()] {
+        assert_eq!(outcome(TIME_MARGIN_MS, other.clone()), "n1 Complete []");
+        assert_eq!(outcome(TIME_MARGIN_MS + 1, other), r#"n1 Accepted ["n2", "n3"]"#);
+    }
+    let followed = DataCopy { last_write: Some(end(9)), ..former_master.clone() };
+    for other in [running.clone(), followed.clone()] {
+        assert_eq!(outcome(60_000, other), "n1 Complete []");
+    }
+
+    let overturns = |ms, late| may_have_led_later(&beside(ms, late), &"n2".into());
+    assert!(overturns(60_000, former_master.clone()));
+    assert!(!overturns(0, former_master) && !overturns(60_000, followed));
+}
+
+#[test]
+fn a_doubt_identifies_the_clocks_that_disagree() {
+    let revival = revival(&[0, 30_500, 90_000].map(|ms| with_clocks(ms, log(FAILED_AT_S))));
+    let chosen = select(&revival, &shard(), &KeptFiles::new()).chosen;
+    let doubt = describe_doubt(&revival, &shard(), chosen.as_ref(), &KeptFiles::new());
+    let expected =
+        "the host's or the sidecar's clock on n1 differs from that on n2 by 30s, and on n3 by 1m 30s";
+    assert!(doubt.ends_with(expected), "{doubt}");
+}
+
 #[test]
 fn if_the_clocks_disagree_the_doubts_are_about_the_copy_that_is_used() {
     let timed = |copy, at_s: u64, offset_s: i64| {
@@ -311,7 +366,7 @@ fn a_master_s_log_is_not_complete_if_a_replica_has_got_more_than_its_size_accoun
 
 #[test]
 fn a_copy_is_unaccounted_for_unless_its_offset_or_its_age_shows_that_the_chosen_log_includes_it() {
-    let own = DataCopy { log_index: Some(index(&[(9, 9)], 9)), ..log(FAILED_AT_S) };
+    let own = with_clocks(0, DataCopy { log_index: Some(index(&[(9, 9)], 9)), ..log(FAILED_AT_S) });
     let replica = |offset| DataCopy { last_write: Some(end(offset)), ..log(FAILED_AT_S) };
     let doubts = |others: &[DataCopy]| {
         let revival = revival(&[std::slice::from_ref(&own), others].concat());
@@ -322,6 +377,8 @@ fn a_copy_is_unaccounted_for_unless_its_offset_or_its_age_shows_that_the_chosen_
     assert_eq!(doubts(&[replica(9), log(FAILED_AT_S - 5)]), "[]");
     assert_eq!(doubts(&[replica(10), log(FAILED_AT_S)]), r#"["n2", "n3"]"#);
     assert_eq!(doubts(&[log(FAILED_AT_S)]), r#"["n2", "n3"]"#);
+    let with_wrong_clocks = DataCopy { source: CopySource::Snapshot, ..with_clocks(60_000, log(10)) };
+    assert_eq!(doubts(&[replica(9), with_wrong_clocks]), r#"["n3"]"#);
     assert_eq!(doubts(&[replica(9), DataCopy { has_later_snapshot: true, ..replica(9) }]), r#"["n3"]"#);
 }
 
