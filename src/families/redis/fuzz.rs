@@ -20,7 +20,7 @@ pub fn fuzz_answer(text: &str) {
         assert_eq!(split(&join(&words)), Some(words));
     }
     drop((header::in_head(text.as_bytes()), header::position_in(text.as_bytes())));
-    drop((health::workload(&info), health::end_in(text, 1), health::had_aof_at_exit(text)));
+    drop((health::workload(&info), health::end_in(text, 1), health::final_shutdown(text)));
     let _name = health::last_aof_part(text);
     drop((StartFailure::in_log(text, true), isolate_nodes(text.as_bytes())));
     drop(UnitOptions::parse(&text.split('\0').collect::<Vec<_>>()).value("dir"));

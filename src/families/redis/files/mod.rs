@@ -42,4 +42,4 @@ pub use fit::fit_nodes;
 pub use grammar::{Word, bytes_of, join, path_of, split};
 pub use module_files::ModuleFiles;
 pub use refit::{FinalSave, Fitted, Refit, link_or_copy, verify_snapshot};
-pub(crate) use remains::{FileEvidence, LastLog};
+pub(crate) use remains::{FileEvidence, LastLog, LoggedShutdown};

@@ -30,12 +30,17 @@ pub(crate) struct FileEvidence<'a> {
     pub configured_name: Option<&'a [u8]>,
     pub recorded_at: Option<SystemTime>,
     pub polled: &'a PolledFiles,
-    /// The value of `appendonly` at its last shutdown, if it has logged that.
-    pub had_log_at_exit: Option<bool>,
-    /// Whether it has logged a save in that shutdown.
-    pub has_saved_at_exit: bool,
+    pub shutdown: Option<LoggedShutdown>,
     /// The append-only file that it has logged as the last one that it has begun.
     pub last_part: Option<&'a str>,
+}
+
+/// What a server's `logfile` shows of the shutdown with which it ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LoggedShutdown {
+    /// The value of `appendonly` at that time.
+    pub had_log: bool,
+    pub has_saved: bool,
 }
 
 /// What is known about a failed server's `appendonly`, apart from its files.
@@ -55,10 +60,7 @@ pub(crate) struct LastLog {
     part: Option<String>,
     /// The time after which `appendonly no` would have gone unnoticed.
     seen_at: Option<SystemTime>,
-    /// Whether the server is known to have used them until it exited.
-    was_used_to_the_end: bool,
-    /// See [`FileEvidence::has_saved_at_exit`].
-    has_saved_at_exit: bool,
+    shutdown: Option<LoggedShutdown>,
 }
 
 impl FileEvidence<'_> {
@@ -66,8 +68,7 @@ impl FileEvidence<'_> {
         LastLog {
             part: self.last_part.map(str::to_owned),
             seen_at: self.of_log().seen_at,
-            was_used_to_the_end: self.had_log_at_exit == Some(true),
-            has_saved_at_exit: self.has_saved_at_exit,
+            shutdown: self.shutdown,
         }
     }
 
@@ -103,7 +104,8 @@ impl DataFiles {
             }
         }
         // The shutdown may have been that of an earlier process.
-        let has_final_snapshot = evidence.had_log_at_exit == Some(false) && newest.is_log_outdated(dir);
+        let has_final_snapshot =
+            evidence.shutdown.is_some_and(|shutdown| !shutdown.had_log) && newest.is_log_outdated(dir);
         newest.appends = !has_final_snapshot && newest.is_log_in_use(dir, &evidence.of_log());
         newest
     }
@@ -122,11 +124,12 @@ impl DataFiles {
             if let Some(part) = last_log.part.as_deref().filter(|part| !self.has_part(dir, part)) {
                 return Ok(StoredData::ReplacedLog { part: part.to_owned() });
             }
+            let has_saved_at_exit = last_log.shutdown.is_some_and(|shutdown| shutdown.has_saved);
             return Ok(StoredData::Log {
                 age: age(self.appended_at(dir)),
                 bytes,
                 has_later_snapshot: self.may_be_ahead_of_log(dir, last_log),
-                has_final_save: last_log.has_saved_at_exit && self.is_snapshot_begun_after_log(dir),
+                has_final_save: has_saved_at_exit && self.is_snapshot_begun_after_log(dir),
             });
         }
         let snapshot = dir.join(&self.snapshot);
@@ -156,7 +159,8 @@ impl DataFiles {
     fn may_be_ahead_of_log(&self, dir: &Path, last_log: &LastLog) -> bool {
         let finished_at = fs::metadata(dir.join(&self.snapshot)).and_then(|file| file.modified()).ok();
         let is_unseen = finished_at > last_log.seen_at.and_then(|at| at.checked_sub(POLL_MARGIN));
-        is_unseen && !last_log.was_used_to_the_end && self.is_snapshot_begun_after_log(dir)
+        let was_used_to_the_end = last_log.shutdown.is_some_and(|shutdown| shutdown.had_log);
+        is_unseen && !was_used_to_the_end && self.is_snapshot_begun_after_log(dir)
     }
 
     /// Returns whether the snapshot has every write in the append-only files, even if it was saved in the background.
@@ -246,8 +250,7 @@ impl<'a> FileEvidence<'a> {
             configured_name: None,
             recorded_at: None,
             polled,
-            had_log_at_exit: None,
-            has_saved_at_exit: false,
+            shutdown: None,
             last_part: None,
         }
     }
@@ -270,7 +273,8 @@ mod tests {
                 let file = fs::File::create(dir.path().join(name)).unwrap();
                 file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(at_s)).unwrap();
             }
-            let evidence = FileEvidence { had_log_at_exit, ..FileEvidence::only(polled) };
+            let shutdown = had_log_at_exit.map(|had_log| LoggedShutdown { had_log, has_saved: true });
+            let evidence = FileEvidence { shutdown, ..FileEvidence::only(polled) };
             assert_eq!(DataFiles::of(&Settings::new()).newest(dir.path(), &evidence).appends, appends);
         }
     }
@@ -369,7 +373,8 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             fs::File::create(dir.path().join("appendonly.aof")).unwrap().set_modified(appended_at).unwrap();
             let files = DataFiles::of(&Settings::new());
-            let last_log = LastLog { seen_at, was_used_to_the_end, ..LastLog::default() };
+            let shutdown = was_used_to_the_end.then_some(LoggedShutdown { had_log: true, has_saved: true });
+            let last_log = LastLog { seen_at, shutdown, ..LastLog::default() };
             assert!(!files.may_be_ahead_of_log(dir.path(), &last_log));
             fs::write(dir.path().join("dump.rdb"), "REDIS0009").unwrap();
             assert_eq!(files.may_be_ahead_of_log(dir.path(), &last_log), expected);

@@ -47,8 +47,7 @@ impl Node<'_> {
             config: config.as_ref(),
             recorded_at: examined.map(|examined| examined.at),
             polled: &self.request.polled,
-            had_log_at_exit: logged.as_deref().and_then(health::had_aof_at_exit),
-            has_saved_at_exit: logged.as_deref().is_some_and(health::has_saved_at_exit),
+            shutdown: logged.as_deref().and_then(health::final_shutdown),
             last_part: logged.as_deref().and_then(health::last_aof_part),
         };
         server.service.account.run(|| Ok(judge(&evidence)))

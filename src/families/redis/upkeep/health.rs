@@ -17,7 +17,7 @@ use segue_store::{
 use crate::{
     RedisDriver, assess,
     connection::{not_yet, pool},
-    files::path_of,
+    files::{LoggedShutdown, path_of},
     info::Info,
     node::end_of_log,
     server::origin::role_orders,
@@ -223,28 +223,16 @@ pub fn end_in(log: &str, pid: u64) -> LoggedEnd {
     LoggedEnd { end: end_after(&own_lines), successors: successors.len() }
 }
 
-/// The line with which a shutdown begins its save.
-const FINAL_SAVE: &str = "Saving the final RDB snapshot";
-
-/// Returns whether the server had an append-only file to sync, if the `log` ends with a shutdown that shows that.
-pub fn had_aof_at_exit(log: &str) -> Option<bool> {
-    let shutdown = final_shutdown(log)?;
-    let has_synced = shutdown.contains("fsync() on the AOF");
-    // Both lines have the same log level.
-    let is_shown = has_synced || shutdown.contains(FINAL_SAVE);
-    is_shown.then_some(has_synced)
-}
-
-/// Returns whether the `log` ends with a shutdown that has saved a snapshot.
-pub fn has_saved_at_exit(log: &str) -> bool {
-    let save = final_shutdown(log).and_then(|shutdown| shutdown.split_once(FINAL_SAVE));
-    save.is_some_and(|(_, outcome)| outcome.contains("DB saved on disk"))
-}
-
-/// Returns the lines of the last shutdown, if the `log` ends with the server's exit.
-fn final_shutdown(log: &str) -> Option<&str> {
-    let (_, shutdown) = log.rsplit_once("User requested shutdown")?;
-    shutdown.lines().last()?.contains("ready to exit").then_some(shutdown)
+/// Describes the last shutdown, if the `log` ends with the server's exit and shows whether it had an append-only file to sync.
+pub fn final_shutdown(log: &str) -> Option<LoggedShutdown> {
+    let (_, lines) = log.rsplit_once("User requested shutdown")?;
+    let has_exited = lines.lines().last()?.contains("ready to exit");
+    let had_log = lines.contains("fsync() on the AOF");
+    let save = lines.split_once("Saving the final RDB snapshot");
+    let has_saved = save.is_some_and(|(_, outcome)| outcome.contains("DB saved on disk"));
+    // The lines about the sync and the save have the same log level.
+    let is_shown = had_log || save.is_some();
+    (has_exited && is_shown).then_some(LoggedShutdown { had_log, has_saved })
 }
 
 /// Returns the name of the append-only file that the last process in the `log` has begun with its latest rewrite. Releases before
@@ -353,6 +341,7 @@ mod tests {
             "7:M 04 Jan 2027 10:00:00.000 * Saving the final RDB snapshot before exiting.\n",
             "7:M 04 Jan 2027 10:00:01.000 # Redis is now ready to exit, bye bye...\n",
         ];
+        let had_aof_at_exit = |log: &str| final_shutdown(log).map(|shutdown| shutdown.had_log);
         assert_eq!(had_aof_at_exit(&[request, sync, save, request, save, exit].concat()), Some(false));
         assert_eq!(had_aof_at_exit(&[request, sync, exit].concat()), Some(true));
         let next_start = "8:M 04 Jan 2027 10:00:02.000 * Ready to accept connections\n";
@@ -369,6 +358,7 @@ mod tests {
             "7:M 04 Jan 2027 10:00:01.000 * DB saved on disk\n",
             "7:M 04 Jan 2027 10:00:01.000 # Redis is now ready to exit, bye bye...\n",
         ];
+        let has_saved_at_exit = |log: &str| final_shutdown(log).is_some_and(|shutdown| shutdown.has_saved);
         assert!(has_saved_at_exit(&[request, save, saved, exit].concat()));
         let forced = [request, save, exit];
         let in_background = [request, saved, exit];

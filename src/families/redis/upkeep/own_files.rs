@@ -46,8 +46,7 @@ impl OwnFiles {
                 configured_name: None,
                 recorded_at: *recorded_at,
                 polled,
-                had_log_at_exit: logged.as_deref().and_then(health::had_aof_at_exit),
-                has_saved_at_exit: logged.as_deref().is_some_and(health::has_saved_at_exit),
+                shutdown: logged.as_deref().and_then(health::final_shutdown),
                 last_part: logged.as_deref().and_then(health::last_aof_part),
             };
             let configured = evidence.config.and_then(vital::configured_dir);
