@@ -23,7 +23,7 @@ const CLOCK_JITTER_MS: u64 = 1000;
 
 type Copies = BTreeMap<PeerName, DataCopy>;
 /// The directories in which each node keeps files from earlier.
-type KeptFiles = BTreeMap<PeerName, BTreeSet<String>>;
+pub(super) type KeptFiles = BTreeMap<PeerName, BTreeSet<String>>;
 
 pub(super) struct Selection {
     /// `None` if the old release can't be started on any copy that has data.
@@ -82,7 +82,7 @@ fn is_ahead_by_wrong_clock(revival: &Revival, node: &PeerName) -> bool {
 }
 
 /// Returns how far the clocks of two copies' nodes disagree, if that is too much for their times to prove anything.
-fn clock_conflict(copy: &DataCopy, other: &DataCopy) -> Option<Duration> {
+pub(super) fn clock_conflict(copy: &DataCopy, other: &DataCopy) -> Option<Duration> {
     let difference_ms = copy.clock_offset_ms?.abs_diff(other.clock_offset_ms?);
     (difference_ms > TIME_MARGIN_MS).then(|| Duration::from_millis(difference_ms))
 }
@@ -138,7 +138,7 @@ pub(super) fn incomparable(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerNa
 }
 
 /// Returns the revival with its copies' times as they would be if all hosts had the same time of day.
-fn by_time_of_day(revival: &Revival) -> Revival {
+pub(super) fn by_time_of_day(revival: &Revival) -> Revival {
     let mut shifted = revival.clone();
     let least_ms = revival.copies.values().filter_map(|copy| copy.clock_offset_ms).min();
     for copy in shifted.copies.values_mut() {
@@ -266,7 +266,7 @@ fn seems_to_have_led_later(revival: &Revival, node: &PeerName) -> bool {
 }
 
 /// Returns a server that hangs, and may hold writes that neither its files nor `copy` have. Killing it would destroy them.
-fn hung_with_writes<'a>(revival: &'a Revival, copy: &DataCopy) -> Option<&'a PeerName> {
+pub(super) fn hung_with_writes<'a>(revival: &'a Revival, copy: &DataCopy) -> Option<&'a PeerName> {
     let may_hold_writes = |hung: &DataCopy| {
         let memory = DataCopy {
             written_at_ms: hung.silent_since_ms,
@@ -290,7 +290,7 @@ fn seems_to_include(copy: &DataCopy, other: &DataCopy) -> bool {
 }
 
 /// Returns `None` if only their times can be compared.
-fn includes_by_position(copy: &DataCopy, other: &DataCopy) -> Option<bool> {
+pub(super) fn includes_by_position(copy: &DataCopy, other: &DataCopy) -> Option<bool> {
     if other.source == CopySource::Nothing {
         return Some(true);
     }
@@ -361,7 +361,7 @@ fn was_saved_before_link_was_missed(copy: &DataCopy) -> bool {
 
 /// Describes the kept files of servers that have been emptied since, if they may be newer than the chosen copy. They had a master to
 /// sync from at that time, but its snapshot may be older.
-fn newer_kept_files(revival: &Revival, chosen: &DataCopy, kept_files: &KeptFiles) -> Vec<String> {
+pub(super) fn newer_kept_files(revival: &Revival, chosen: &DataCopy, kept_files: &KeptFiles) -> Vec<String> {
     if !matches!(chosen.source, CopySource::Snapshot | CopySource::Nothing) {
         return Vec::new();
     }
@@ -372,68 +372,6 @@ fn newer_kept_files(revival: &Revival, chosen: &DataCopy, kept_files: &KeptFiles
             .extend(directories.iter().map(|directory| format!("the files in {directory} on {node}")));
     }
     descriptions
-}
-
-/// Explains why a revival needs the operator, with every node's copy. The text is part of the agreed state.
-pub(super) fn describe_doubt(
-    revival: &Revival,
-    shard: &[PeerName],
-    chosen: Option<&ChosenCopy>,
-    kept_files: &KeptFiles,
-) -> String {
-    let shown = by_time_of_day(revival);
-    let describe = |node: &PeerName| match shown.copies.get(node) {
-        Some(copy) if copy.has_led_to_the_end && *node != revival.master => {
-            let described = describe_copy(node, copy, revival.began_at_ms);
-            format!("{described} (a master too, so it may lack the last writes of {})", revival.master)
-        }
-        Some(copy) => describe_copy(node, copy, revival.began_at_ms),
-        None => format!("nothing is known of {node}, whose sidecar has not answered"),
-    };
-    let kept = chosen.map(|chosen| newer_kept_files(revival, &chosen.copy, kept_files)).unwrap_or_default();
-    let candidates: Vec<_> = shard.iter().map(describe).chain(kept).collect();
-    let conflicts = chosen.map(|chosen| describe_clock_conflicts(revival, chosen)).unwrap_or_default();
-    let problem = match chosen {
-        None => "the old release can't be started on any copy of its data".to_owned(),
-        Some(ChosenCopy { node, copy, .. }) => hung_with_writes(revival, copy).map_or_else(
-            || format!("the copy on {node} can't be shown to be the newest"),
-            |hung| format!("the copy on {node} may lack writes that only the hung process on {hung} has"),
-        ),
-    };
-    let Revival { master, outage, .. } = revival;
-    let (outage, candidates) = (outage.describe(), candidates.join("; "));
-    format!("the master {master} {outage}, and {problem}. The copies: {candidates}{conflicts}")
-}
-
-/// Returns a sentence about the copies whose ages can't be compared with that of the chosen one, if there are any.
-fn describe_clock_conflicts(revival: &Revival, chosen: &ChosenCopy) -> String {
-    let describe = |(node, other): (&PeerName, &DataCopy)| {
-        let conflict = clock_conflict(&chosen.copy, other)?;
-        let difference = humantime::format_duration(Duration::from_secs(conflict.as_secs()));
-        includes_by_position(&chosen.copy, other).is_none().then(|| format!("{node} by {difference}"))
-    };
-    let conflicts: Vec<_> = revival.copies.iter().filter_map(describe).collect();
-    if conflicts.is_empty() {
-        return String::new();
-    }
-    let (node, conflicts) = (&chosen.node, conflicts.join(", and on "));
-    format!(
-        ". The ages are uncertain, because the host's or the sidecar's clock on {node} differs from that on {conflicts}"
-    )
-}
-
-pub(super) fn describe_copy(node: &PeerName, copy: &DataCopy, now_ms: u64) -> String {
-    let mut text = format!("{} of {node}", copy.source.describe());
-    if let Some(at_ms) = copy.written_at_ms {
-        let age = Duration::from_secs(now_ms.saturating_sub(at_ms) / 1000);
-        text += &format!(", {} old", humantime::format_duration(age));
-    } else if copy.source == CopySource::Log {
-        text += ", of unknown age because they can't be read, or have shrunk or been rewritten since the last poll";
-    }
-    if let Some(obstacle) = &copy.obstacle {
-        text += &format!(" ({obstacle})");
-    }
-    text
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
 use super::*;
-use crate::rollback::log_index::tests::{end, index};
+use crate::rollback::{
+    doubts::{describe_copy, describe_doubt},
+    log_index::tests::{end, index},
+};
 
 const FAILED_AT_S: u64 = 100;
 

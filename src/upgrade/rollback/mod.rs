@@ -8,6 +8,7 @@ pub mod closing;
 #[doc(hidden)]
 pub mod consent;
 mod copies;
+mod doubts;
 pub(crate) mod inquiry;
 #[doc(hidden)]
 pub mod log_index;

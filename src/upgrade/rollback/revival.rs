@@ -15,6 +15,7 @@ use segue_core::PeerName;
 
 use super::{
     copies::{self, Selection},
+    doubts::{describe_copy, describe_doubt},
     queries::RepairQueries,
     repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Repairs, Revival, ServerOutage},
 };
@@ -213,12 +214,7 @@ impl Transaction {
         let is_permitted =
             |chosen: &&ChosenCopy| chosen.assurance != Assurance::Accepted || *accepts_older_copy;
         let Some(chosen) = chosen.as_ref().filter(is_permitted).cloned() else {
-            return Progress::AwaitsOperator(copies::describe_doubt(
-                revival,
-                &shard,
-                chosen.as_ref(),
-                kept_files,
-            ));
+            return Progress::AwaitsOperator(describe_doubt(revival, &shard, chosen.as_ref(), kept_files));
         };
 
         if chosen.assurance == Assurance::Complete {
@@ -231,7 +227,7 @@ impl Transaction {
             doubts.push(chosen.node.clone());
         }
 
-        let copy = copies::describe_copy(&chosen.node, &chosen.copy, revival.began_at_ms);
+        let copy = describe_copy(&chosen.node, &chosen.copy, revival.began_at_ms);
         self.notice(&chosen.node, format!("the shard's master is restored from {copy}"));
         let needs_fence = chosen.node != revival.master && revival.outage != ServerOutage::Demoted;
         if needs_fence {
