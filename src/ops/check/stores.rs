@@ -10,12 +10,9 @@ use segue_base::net;
 use segue_config::{Config, Peer, StoreAddress, intercept::InterceptMode};
 use segue_core::Verdict;
 use segue_store::driver::{StoreStatus, Survey};
+use segue_upgrade::rollback::repairs::TIME_MARGIN_MS;
 
 use super::{CheckOutcome, Inspection, Report, inspection::Queried, layout::Seen, report::CORRECT_IT};
-
-/// Maximum clock skew between two hosts before it is reported. Skew makes logs hard to correlate, and makes the hosts disagree on
-/// when certificates are valid.
-const CLOCK_DIFFERENCE_MS_MAX: u64 = 10_000;
 
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
 
@@ -119,15 +116,23 @@ pub fn managers(&Inspection { servers, observed, .. }: &Inspection<'_>, report: 
 pub fn clocks(inspection: &Inspection<'_>, report: &mut Report) {
     for (node, survey) in inspection.observed.surveys() {
         let Some(ahead) = survey.clock_ahead_ms else { continue };
-        if ahead.unsigned_abs() > CLOCK_DIFFERENCE_MS_MAX {
-            let direction = if ahead > 0 { "ahead of" } else { "behind" };
-            let text =
-                format!("its clock is {} s {direction} the one of this host", ahead.unsigned_abs() / 1000);
-            report.note(node, text, "set the clocks of all hosts by the same time servers");
-        } else {
-            report.ok(node, "its clock agrees with the one of this host");
+        match describe_skew(ahead) {
+            Some(skew) => report.note(node, skew, "set the clocks of all hosts by the same time servers"),
+            None => report.ok(node, "its clock agrees with the one of this host"),
         }
     }
+}
+
+/// Returns `None` if a rollback could still compare the two hosts' copies by their ages.
+fn describe_skew(ahead_ms: i64) -> Option<String> {
+    let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
+    let skew_ms = ahead_ms.unsigned_abs();
+    (skew_ms > TIME_MARGIN_MS).then(|| {
+        let seconds = skew_ms / 1000;
+        format!(
+            "its clock is {seconds} s {direction} the one of this host, so a rollback after a crash may need --accept-losses"
+        )
+    })
 }
 
 /// Returns the destination port that a peer's firewall sees for connections to `address`. In `redirect` mode, the port is
@@ -229,5 +234,18 @@ fn check_missing_dials(config: &Config, report: &mut Report) {
             peer.id
         );
         report.failed(&peer.id, text, &remedy);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skew_is_reported_once_a_rollback_would_distrust_the_clocks() {
+        let margin_ms = TIME_MARGIN_MS.cast_signed();
+        assert_eq!([margin_ms, -margin_ms].map(describe_skew), [None, None]);
+        assert!(describe_skew(margin_ms + 1).unwrap().starts_with("its clock is 5 s ahead of "));
+        assert!(describe_skew(-margin_ms - 1).unwrap().starts_with("its clock is 5 s behind "));
     }
 }

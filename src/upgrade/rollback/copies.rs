@@ -7,10 +7,8 @@ use std::{
 
 use segue_core::PeerName;
 
-use super::repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Revival, ServerOutage};
+use super::repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Revival, ServerOutage, TIME_MARGIN_MS};
 
-/// How far apart two times must be to show which copy is newer. This covers the interval of the polls and the replication lag.
-const TIME_MARGIN_MS: u64 = 5000;
 /// How long after one poll the next has begun, even on a busy host.
 const POLL_GAP_MAX_MS: u64 = 2000;
 /// No manager replaces a master sooner than this after its last sign of life.

@@ -12,6 +12,10 @@ use super::{
 };
 use crate::roles::{divergence::DivergedCopy, tenure::Tenure};
 
+/// How far apart two times must be to show which copy is newer, and how far the two nodes' clocks may differ for that. This covers
+/// the interval of the polls and the replication lag.
+pub const TIME_MARGIN_MS: u64 = 5000;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Repairs {
