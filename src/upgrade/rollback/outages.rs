@@ -85,7 +85,7 @@ impl Transaction {
                 if repairs.restarted_masters.insert(node.clone()) {
                     self.notice(
                         &node,
-                        "the master has restarted unexpectedly, and may have lost its last writes".to_owned(),
+                        "the master has restarted, and may have lost its last writes".to_owned(),
                     );
                 }
             }
