@@ -7,7 +7,10 @@ use segue_api::cause_code::CauseCode;
 use segue_core::PeerName;
 use segue_upgrade::{
     roles::TIMERS,
-    rollback::{queries::RepairQueries, repairs::Assurance},
+    rollback::{
+        queries::RepairQueries,
+        repairs::{Assurance, Revival},
+    },
     steps::Generation,
     transaction::Phase,
 };
@@ -15,13 +18,15 @@ use segue_upgrade::{
 use crate::{
     checks::{Data, Seen},
     setup::Shape,
-    world::{Ms, World, note},
+    world::{Ms, Sidecar, World, note},
 };
 
 /// Maximum time between the failures of the first and the last server, so that their disks differ in age.
 const SPREAD_MAX: Ms = 8000;
 /// The first crash may precede the watch, and the restart after the last is still to come.
 const REPEATED_CRASHES: u32 = 4;
+/// How far the delays of the mesh alone can put two sidecars' readings of the upgrade's clock apart.
+const CLOCK_SPREAD_MAX: Ms = 1000;
 
 #[derive(Clone, Copy, Debug)]
 pub struct BadRelease {
@@ -250,6 +255,9 @@ impl World {
             .iter()
             .filter_map(|revival| Some((revival.number, revival.chosen.clone()?)))
             .collect();
+        if repairs.revivals.iter().any(|revival| self.are_clocks_apart(revival)) {
+            self.seen.insert(Seen::ClocksApart);
+        }
         for (number, chosen) in choices {
             let choice = (number, chosen.node.clone());
             if self.breakage.checked.contains(&choice) {
@@ -281,6 +289,14 @@ impl World {
             self.servers[at].deposed_by = None;
             self.forgive(at, data);
         }
+    }
+
+    fn are_clocks_apart(&self, revival: &Revival) -> bool {
+        let lag_of = |(name, sidecar): (&PeerName, &Sidecar)| {
+            Some(revival.copies.get(name)?.clock_offset_ms? - sidecar.clock_ahead_ms)
+        };
+        let lags = || self.names.iter().zip(&self.sidecars).filter_map(lag_of);
+        lags().max().zip(lags().min()).is_some_and(|(most, least)| most.abs_diff(least) > CLOCK_SPREAD_MAX)
     }
 
     /// Checks at the end that files with newer writes than the accepted copy still exist.

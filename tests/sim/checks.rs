@@ -102,6 +102,8 @@ pub enum Seen {
     /// A step has killed a server that had failed.
     Killed,
     FilesKept,
+    /// The sidecars have dated their copies by different readings of the upgrade's clock.
+    ClocksApart,
     /// An election has waited until a server's other writes were in kept files.
     DivergedCopyKept,
     /// A rollback has reported that all masters run the old release again.

@@ -569,6 +569,17 @@ fn a_rollback_restores_service_whatever_has_failed() {
 }
 
 #[test]
+fn a_sidecar_that_restarts_after_its_server_s_crash_dates_its_copy_like_the_others() {
+    let (symptom, onset) = (Symptom::WontStart, Onset::Upgraded);
+    let bad = BadRelease { symptom, scope: Scope::All, onset, delay: 0, reaction: 50_000 };
+    for victim in [Master, Leader] {
+        let setup = faults! { After(15_000) => KillSidecar victim, 25; };
+        let setup = Setup { is_durable: true, ..setup }.with_bad_release(bad);
+        assert_never(&run(&setup, Seen::RevivedByRestart), Seen::ClocksApart);
+    }
+}
+
+#[test]
 fn a_rollback_asks_for_working_saves_if_only_the_master_s_memory_has_every_write() {
     let (symptom, onset) = (Symptom::CantSave, Onset::Upgraded);
     let bad = BadRelease { symptom, scope: Scope::All, onset, delay: 0, reaction: 9000 };

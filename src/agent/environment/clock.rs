@@ -2,17 +2,15 @@
 //!
 //! Wall clocks differ between hosts and can jump, for example after a VM is paused or when someone sets them. During an upgrade,
 //! each sidecar therefore extrapolates from the last agreed timestamp using its own monotonic clock. Time that goes uncounted,
-//! such as while no sidecar was running, can only lengthen a wait. The agreed state also stores the offset from wall-clock time,
-//! which is what operators are shown.
+//! such as while no sidecar was running, can only lengthen a wait. A sidecar that has missed some catches up with the others' reports.
+//! The agreed state also stores the offset from wall-clock time, which is what operators are shown.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use segue_base::boot_time;
-use segue_upgrade::{
-    rollback::queries::RepairQueries, state::State, steps::Timestamp, transaction::Transaction,
-};
+use segue_upgrade::{state::State, steps::Timestamp, transaction::Transaction};
 
 #[async_trait]
 pub trait Clock: Send + Sync {
@@ -107,11 +105,12 @@ impl UpgradeClock {
     /// Returns the current time on a transaction's agreed clock. That clock keeps running after the transaction has finished.
     pub fn time_of(&self, transaction: &Transaction, now: Instant) -> Timestamp {
         let asked = transaction.pending.iter().map(|pending| pending.asked_at);
-        // The nodes date their copies for a revival, so a clock that lags has to catch up before that.
-        let revivals = transaction.repairs().into_iter().flat_map(|repairs| &repairs.revivals);
-        let begun = revivals.map(|revival| Timestamp(revival.began_at_ms));
-        let agreed = asked.chain(begun).chain([transaction.started_at, transaction.topology.seen_at]);
-        let agreed = agreed.max().unwrap_or_default();
+        let agreed = asked.chain([transaction.started_at, transaction.topology.seen_at]);
+        self.advance(transaction, agreed.max().unwrap_or_default(), now)
+    }
+
+    /// Returns the current time on a transaction's clock, which is known to have reached `agreed`.
+    pub(crate) fn advance(&self, transaction: &Transaction, agreed: Timestamp, now: Instant) -> Timestamp {
         let mut base = self.base.lock();
         let own = base.filter(|base| base.transaction == transaction.id);
         let own = own.map(|base| base.agreed.after(now.saturating_duration_since(base.at)));
@@ -153,13 +152,11 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_lags_catches_up_with_a_revival() {
-        let mut stored = serde_json::to_value(transaction(1, 5000)).unwrap();
-        stored["observed"] = serde_json::json!({ "repairs": { "revivals": [{
-            "number": 1, "master": "n1", "outage": "down", "began_at_ms": 60_000,
-            "copies": {}, "is_fenced": false, "has_failed_copy": false,
-        }] } });
-        let reviving = serde_json::from_value(stored).unwrap();
-        assert_eq!(UpgradeClock::default().time_of(&reviving, Instant::now()), Timestamp(60_000));
+    fn another_sidecar_s_time_only_sets_the_clock_forward() {
+        let (clock, running, now) = (UpgradeClock::default(), transaction(1, 5000), Instant::now());
+        for reported_ms in [60_000, 7000] {
+            clock.advance(&running, Timestamp(reported_ms), now);
+        }
+        assert_eq!(clock.time_of(&running, now + Duration::from_secs(1)), Timestamp(61_000));
     }
 }

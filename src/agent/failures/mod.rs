@@ -46,6 +46,8 @@ pub const HUNG_AFTER: Duration = Duration::from_secs(10);
 const DEMOTED_AFTER: Duration = Duration::from_secs(15);
 /// How long a step takes before its master's failing saves are taken for the cause.
 const STALLED_AFTER: Duration = Duration::from_secs(20);
+/// How long a revival's answer waits for the other sidecars' clocks. A Raft follower gets their reports every 5 s.
+const CLOCKS_WAIT_MAX: Duration = Duration::from_secs(6);
 /// Interval between two requests to a sharded cluster for this node's promotion, each of which is valid for that long.
 const TAKEOVER_PERIOD: Duration = Duration::from_secs(5);
 
@@ -84,6 +86,7 @@ impl Failures {
         let mut keeper = CopyKeeper::new(node, mesh, driver);
         let mut states = mesh.states();
         let mut takeover_at = None;
+        let mut lacks_clocks_since = None;
         while mesh.next_round(&mut states).await {
             if let Some(latest) = mesh.state().transaction.as_ref().filter(|_| mesh.is_current()) {
                 keeper.round(latest).await;
@@ -105,7 +108,11 @@ impl Failures {
             let is_awaited =
                 |revival: &&Revival| revival.chosen.is_none() || !revival.copies.contains_key(&node.name);
             if let Some(revival) = transaction.revival_of(&node.name).filter(is_awaited) {
-                round.report_copy(revival).await;
+                if round.is_clock_settled(&mut lacks_clocks_since).await {
+                    round.report_copy(revival).await;
+                }
+            } else {
+                lacks_clocks_since = None;
             }
             round.report_lost_copy().await;
             round.keep_copy().await;
@@ -245,6 +252,14 @@ impl Round<'_> {
         let cannot_save =
             self.upkeep.last_known().is_some_and(|known| known.fails_to_save && known.has_current_log);
         is_rolling_back(self.transaction) && cannot_save && (is_stalled || is_reported || is_idle)
+    }
+
+    /// Returns whether this sidecar has caught up with the clocks in its shard, or has waited long enough. Its copy would otherwise
+    /// look older than it is.
+    async fn is_clock_settled(&self, lacks_clocks_since: &mut Option<Duration>) -> bool {
+        let has_caught_up = self.mesh.catch_up_with_shard(self.transaction).await;
+        let now = self.node.clock.uptime();
+        has_caught_up || now.saturating_sub(*lacks_clocks_since.get_or_insert(now)) >= CLOCKS_WAIT_MAX
     }
 
     async fn report_copy(&self, revival: &Revival) {

@@ -1,6 +1,7 @@
 //! [`Mesh`], through which every part of the agent reads the agreed state and the nodes' reports, and proposes changes.
 
 mod actions;
+mod clocks;
 pub mod report;
 mod reports;
 pub mod supplement;

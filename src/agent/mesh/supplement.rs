@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use segue_api::{routes::Port, settings::NodeSettings};
+use segue_upgrade::steps::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::report::NodeReport;
@@ -13,6 +14,15 @@ pub struct Supplement {
     pub host: Option<HostReport>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settings: Option<NodeSettings>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock: Option<ClockReading>,
+}
+
+/// The sender's time on the clock of a running transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockReading {
+    pub transaction: u64,
+    pub at: Timestamp,
 }
 
 #[derive(Serialize)]

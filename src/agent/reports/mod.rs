@@ -113,6 +113,7 @@ impl Reporter {
             if is_urgent || has_changed || is_due {
                 published_supplement.clone_from(&supplement);
                 supplement.host = supplement.host.map(|host| self.sources.routes.with_carried(host));
+                supplement.clock = self.mesh.exchange_clocks();
                 match serde_json::to_vec(&Supplemented { report: &report, supplement }) {
                     Ok(body) if has_changed => self.mesh.consensus.publish_changed_report(Bytes::from(body)),
                     Ok(body) => self.mesh.consensus.publish_report(Bytes::from(body)),
@@ -211,6 +212,7 @@ impl Reporter {
         Supplement {
             host: self.sources.routes.own_host(),
             settings: translation::own_settings(&self.node, &self.mesh.state()),
+            clock: None,
         }
     }
 
