@@ -135,8 +135,19 @@ pub(super) fn incomparable(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerNa
     revival.copies.iter().filter(is_incomparable).map(|(node, _)| node.clone()).collect()
 }
 
+/// Returns the nodes whose files are older than the chosen copy only by their modification times, because no running sidecar has
+/// seen their servers. Those times are wrong if the host's clock has been corrected since.
+pub(super) fn dated_by_files(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerName> {
+    let is_dated_by_files = |(node, copy): &(&PeerName, &DataCopy)| {
+        **node != chosen.node
+            && copy.seen_at_ms.is_none()
+            && includes_by_position(&chosen.copy, copy).is_none()
+    };
+    revival.copies.iter().filter(is_dated_by_files).map(|(node, _)| node.clone()).collect()
+}
+
 /// Returns the revival with its copies' times as they would be if all hosts had the same time of day.
-pub(super) fn by_time_of_day(revival: &Revival) -> Revival {
+fn by_time_of_day(revival: &Revival) -> Revival {
     let mut shifted = revival.clone();
     let least_ms = revival.copies.values().filter_map(|copy| copy.clock_offset_ms).min();
     for copy in shifted.copies.values_mut() {

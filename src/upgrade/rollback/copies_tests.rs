@@ -316,6 +316,13 @@ fn a_doubt_explains_a_log_without_an_age() {
 }
 
 #[test]
+fn a_doubt_explains_why_the_master_s_log_is_not_trusted() {
+    let unseen = DataCopy { is_current: false, seen_at_ms: None, ..log(FAILED_AT_S) };
+    let doubt = describe_doubt(&revival(&[unseen]), &shard(), None, &KeptFiles::new());
+    assert!(doubt.contains("n1, 1m old (possibly incomplete, because its sidecar has restarted "), "{doubt}");
+}
+
+#[test]
 fn a_doubt_identifies_a_second_master() {
     let leading = DataCopy { has_led_to_the_end: true, ..log(FAILED_AT_S) };
     let doubt = describe_doubt(&revival(&[leading.clone(), leading]), &shard(), None, &KeptFiles::new());

@@ -5,9 +5,7 @@ use std::time::Duration;
 use segue_core::PeerName;
 
 use super::{
-    copies::{
-        KeptFiles, by_time_of_day, clock_conflict, hung_with_writes, includes_by_position, newer_kept_files,
-    },
+    copies::{KeptFiles, clock_conflict, hung_with_writes, includes_by_position, newer_kept_files},
     repairs::{ChosenCopy, CopySource, DataCopy, Revival},
 };
 
@@ -18,11 +16,16 @@ pub(super) fn describe_doubt(
     chosen: Option<&ChosenCopy>,
     kept_files: &KeptFiles,
 ) -> String {
-    let shown = by_time_of_day(revival);
-    let describe = |node: &PeerName| match shown.copies.get(node) {
+    let describe = |node: &PeerName| match revival.copies.get(node) {
         Some(copy) if copy.has_led_to_the_end && *node != revival.master => {
             let described = describe_copy(node, copy, revival.began_at_ms);
             format!("{described} (a master too, so it may lack the last writes of {})", revival.master)
+        }
+        Some(copy) if copy.seen_at_ms.is_none() && copy.source == CopySource::Log => {
+            let described = describe_copy(node, copy, revival.began_at_ms);
+            format!(
+                "{described} (possibly incomplete, because its sidecar has restarted since it last saw the server)"
+            )
         }
         Some(copy) => describe_copy(node, copy, revival.began_at_ms),
         None => format!("nothing is known of {node}, whose sidecar has not answered"),

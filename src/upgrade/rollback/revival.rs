@@ -219,6 +219,8 @@ impl Transaction {
 
         if chosen.assurance == Assurance::Complete {
             doubts.extend(copies::unaccounted(revival, &shard, &chosen));
+        } else {
+            doubts.extend(copies::dated_by_files(revival, &chosen));
         }
         if self.may_have_diverged(&shard) {
             doubts.extend(copies::incomparable(revival, &chosen));

@@ -123,7 +123,8 @@ fn a_snapshot_is_not_proven_to_be_newer_than_the_kept_files_of_an_emptied_replic
 
 #[test]
 fn an_older_copy_with_another_history_is_kept_once_a_master_has_restarted_without_its_writes() {
-    let older = DataCopy { position: Some(("other".to_owned(), 9)), written_at_ms: Some(0), ..snapshot(0) };
+    let position = Some(("other".to_owned(), 9));
+    let older = DataCopy { position, written_at_ms: Some(0), seen_at_ms: Some(0), ..snapshot(0) };
     let newest = DataCopy { complete_until_ms: Some(60_000), ..memory(2) };
     for has_restarted in [false, true] {
         let mut window = Window::with_failed_master(&[snapshot(1), older.clone()]);
@@ -135,6 +136,15 @@ fn an_older_copy_with_another_history_is_kept_once_a_master_has_restarted_withou
         let to_keep = Vec::from_iter(window.upgrade.repairs().unwrap().files_to_keep.clone());
         assert_eq!(to_keep, Vec::from_iter(has_restarted.then(|| window.nodes[1].clone())));
     }
+}
+
+#[test]
+fn files_that_only_their_modification_time_shows_to_be_older_are_kept() {
+    let unseen = DataCopy { is_current: false, seen_at_ms: None, complete_until_ms: None, ..log(0) };
+    let newest = DataCopy { complete_until_ms: Some(60_000), ..memory(2) };
+    let window = Window::with_failed_master(&[unseen, snapshot(1), newest]);
+    assert_eq!(window.pending(), [(0, Step::Stop)], "the choice needs no consent");
+    assert_eq!(Vec::from_iter(&window.upgrade.repairs().unwrap().files_to_keep), [&window.nodes[0]]);
 }
 
 #[test]
