@@ -10,6 +10,10 @@ use super::{
 const NEW: &str = "redis-8.0";
 const CONFIG: &str = "appendonly yes\nsave 3600 1\n";
 const ROLLBACK: &str = "upgrade rollback --wait --timeout 3m";
+/// A saving process is slow to create its file.
+const FORK_LAG: Duration = Duration::from_millis(1);
+/// The host's clock is set back after the save.
+const CLOCK_STEP: Duration = Duration::from_hours(1);
 
 /// Returns a single server whose append-only files `old` can't load as they are.
 fn upgraded(old: &'static str, has_hook: bool) -> Result<Site> {
@@ -30,10 +34,10 @@ fn setups() -> impl Iterator<Item = (&'static str, bool)> {
     ["redis-6.2", "redis-7.0"].into_iter().flat_map(|old| [(old, false), (old, true)])
 }
 
-/// Gives the log the time that it has if a saving process is slow to create its file.
-fn backdate_log(server: &Node) -> Result<()> {
+/// Makes the log look that much older than the snapshot.
+fn backdate_log(server: &Node, by: Duration) -> Result<()> {
     let snapshot = fs::metadata(server.dir.join("dump.rdb"))?;
-    let appended_at = snapshot.created().or_else(|_| snapshot.modified())? - Duration::from_millis(1);
+    let appended_at = snapshot.created().or_else(|_| snapshot.modified())? - by;
     for part in fs::read_dir(server.dir.join("appendonlydir"))? {
         fs::File::open(part?.path())?.set_modified(appended_at)?;
     }
@@ -46,18 +50,53 @@ fn save_after_deleting_new_content(server: &Node) -> Result<()> {
     commands.iter().try_for_each(|command| server.ask::<()>(command))
 }
 
-#[test]
-fn a_write_right_after_the_fork_of_a_save_is_not_lost() -> Result<()> {
+fn assert_late_write_survives(apparent_lead: Duration) -> Result<()> {
     for (old, has_hook) in setups() {
         let site = upgraded(old, has_hook)?;
         let server = &site.nodes[0];
         ["SET early 1", "SAVE", "SET late 1"].iter().try_for_each(|command| server.ask::<()>(command))?;
         server.crash()?;
-        backdate_log(server)?;
+        backdate_log(server, apparent_lead)?;
         site.upgrade("rollback")?;
         assert_all_run(&site, old)?;
         assert_eq!(server.ask::<u8>("EXISTS early late")?, 2, "{old}, hook: {has_hook}");
     }
+    Ok(())
+}
+
+#[test]
+fn a_write_right_after_the_fork_of_a_save_is_not_lost() -> Result<()> {
+    assert_late_write_survives(FORK_LAG)
+}
+
+#[test]
+fn a_write_after_the_clock_was_set_back_is_not_lost() -> Result<()> {
+    assert_late_write_survives(CLOCK_STEP)
+}
+
+#[test]
+fn a_log_that_can_not_be_converted_is_kept_if_a_much_later_snapshot_replaces_it() -> Result<()> {
+    for has_hook in [false, true] {
+        let site = upgraded("redis-7.0", has_hook)?;
+        let server = &site.nodes[0];
+        save_after_deleting_new_content(server)?;
+        server.crash()?;
+        backdate_log(server, CLOCK_STEP)?;
+        let said = site.upgrade("rollback")?;
+        assert_all_run(&site, "redis-7.0")?;
+        assert_eq!(server.ask::<u8>("EXISTS kept")?, 1);
+        assert_lists_kept_log(server, &said)?;
+    }
+    Ok(())
+}
+
+fn assert_lists_kept_log(server: &Node, said: &str) -> Result<()> {
+    let (_, result) =
+        said.split_once("It is not known whether data was lost").with_context(|| said.to_owned())?;
+    let mut entries = fs::read_dir(&server.dir)?.flatten().map(|entry| entry.path());
+    let is_listed_log =
+        |dir: PathBuf| dir.join("appendonlydir").exists() && result.contains(&*dir.to_string_lossy());
+    ensure!(entries.any(is_listed_log), "{said}");
     Ok(())
 }
 
@@ -105,7 +144,7 @@ fn crashed_after_fork(has_hook: bool) -> Result<Site> {
     save_after_deleting_new_content(server)?;
     server.ask::<()>("SET late 1")?;
     server.crash()?;
-    backdate_log(server)?;
+    backdate_log(server, FORK_LAG)?;
     Ok(site)
 }
 
@@ -129,13 +168,7 @@ fn the_sample_hook_replaces_such_a_log_only_with_consent_and_the_result_lists_it
 
     let said = site.upgrade("rollback --accept-losses")?;
     assert_all_run(&site, "redis-7.0")?;
-    let (_, result) =
-        said.split_once("It is not known whether data was lost").with_context(|| said.clone())?;
-    let mut entries = fs::read_dir(&site.nodes[0].dir)?.flatten().map(|entry| entry.path());
-    let is_listed_log =
-        |dir: PathBuf| dir.join("appendonlydir").exists() && result.contains(&*dir.to_string_lossy());
-    ensure!(entries.any(is_listed_log), "{said}");
-    Ok(())
+    assert_lists_kept_log(&site.nodes[0], &said)
 }
 
 #[test]

@@ -116,19 +116,22 @@ impl Refit<'_> {
             None
         };
         let may_be_complete = save != FinalSave::Skipped && files.is_snapshot_begun_after_log(dir);
-        if may_be_complete && (save == FinalSave::Done || files.has_much_later_snapshot(dir)) {
+        if may_be_complete && save == FinalSave::Done {
             return self.use_snapshot(original, None);
         }
+        // That is no proof, because the clock may have been set back between the save and later writes.
+        let seems_complete = may_be_complete && files.has_much_later_snapshot(dir);
+        let may_lose = original.is_some() && !seems_complete;
         let converted = match in_place {
-            Some(conversion) => self.rewrite_log(&conversion, &self.parts_in_place(), original.is_some()),
-            None => self.join_log(original.is_some()),
+            Some(conversion) => self.rewrite_log(&conversion, &self.parts_in_place(), may_lose),
+            None => self.join_log(may_lose),
         };
         match converted.context("its append-only files can't be converted") {
             // They may have writes of content that has been deleted since.
             Err(why) if may_be_complete => {
                 self.reporter.check()?;
                 ensure!(
-                    save == FinalSave::Presumed,
+                    seems_complete || save == FinalSave::Presumed,
                     "{why:#}, and its snapshot may lack the last writes (segue upgrade rollback --accept-losses continues anyway)"
                 );
                 self.use_snapshot(original, Some(&why))
