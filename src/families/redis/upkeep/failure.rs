@@ -83,7 +83,8 @@ impl PersistenceWatch {
             && info.get("aof_last_bgrewrite_status") == Some("ok");
         let has_log = appends && (is_rewritten || self.has_established_log);
         self.has_established_log = has_log && status.is_master;
-        let down_for = info.get("master_link_down_since_seconds").and_then(|seconds| seconds.parse().ok());
+        let down_for: Option<i64> =
+            info.get("master_link_down_since_seconds").and_then(|seconds| seconds.parse().ok());
         let has_current_log = has_log && info.get("aof_last_write_status") == Some("ok");
         let log_marks = if has_current_log { self.marks_with(info, status.offset) } else { Vec::new() };
         let written_until = self.observe_writes(info, status.offset);
@@ -110,11 +111,13 @@ impl PersistenceWatch {
             fails_to_rewrite: appends && info.get("aof_last_bgrewrite_status") == Some("err"),
             unlinked_for: match down_for {
                 _ if status.link_up => Some(Duration::ZERO),
+                // The clock has been set back since, so the link may have lasted until now.
+                Some(..-1) => Some(Duration::ZERO),
                 // A replica that has never had a link reports -1, or the time since the epoch.
-                Some(seconds) if seconds <= info.number("uptime_in_seconds") => {
-                    Some(Duration::from_secs(seconds))
-                }
-                _ => None,
+                _ => down_for
+                    .and_then(|seconds| u64::try_from(seconds).ok())
+                    .filter(|seconds| *seconds <= info.number("uptime_in_seconds"))
+                    .map(Duration::from_secs),
             },
         });
     }
@@ -350,6 +353,16 @@ mod tests {
             "master_repl_offset:300\nrdb_last_save_time:9",
         ];
         assert_eq!(known_after(&saved_later).written_until, 100);
+    }
+
+    #[test]
+    fn a_link_that_seems_to_have_failed_in_the_future_may_have_lasted_until_now() {
+        let unlinked_s = |seconds: i64| {
+            let known =
+                known_after(&[&format!("uptime_in_seconds:60\nmaster_link_down_since_seconds:{seconds}")]);
+            known.unlinked_for.map(|time| time.as_secs())
+        };
+        assert_eq!([-2, -1, 60, 61].map(unlinked_s), [Some(0), None, Some(60), None]);
     }
 
     #[test]
