@@ -206,6 +206,7 @@ pub struct Translation {
 /// | `upgrade-before.json` | the server's version, settings and users | they aren't compared |
 /// | `upgrade-health.json` | the old servers' totals by command, and what was observed since | commands aren't compared |
 /// | `upgrade-load.json` | the keys of a master that restarts in place, and its kept files | the keys aren't compared |
+/// | `clock-history.json` | when the host's clock was set since its boot | a rollback doesn't rely on the ages of earlier files |
 /// | `host-PORT.json` | both builds and the config edits; in `/var/lib/segue-host` when run as root | the step fails |
 /// | `intercept-replicas.json` | up to 256 hosts with a replica outside the deployment | they are rediscovered |
 /// | `fixed-address.json` | the server's addresses that are forwarded to the master while another node has that role | their clients reach a replica |

@@ -208,14 +208,13 @@ impl LastKnown {
     }
 }
 
-/// The files that a server would load.
+/// The files that a server would load. Their times are on the host's clock as it was when they were written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StoredData {
     Nothing,
-    /// `age` is the time since the last append.
     Log {
-        age: Duration,
+        appended_at: SystemTime,
         bytes: u64,
         /// Whether the snapshot beside it may have further writes.
         #[serde(default)]
@@ -230,7 +229,7 @@ pub enum StoredData {
     },
     /// `position` is the replication ID and the offset, if the snapshot records them.
     Snapshot {
-        age: Duration,
+        saved_at: SystemTime,
         position: Option<(String, u64)>,
     },
 }

@@ -2,7 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use async_trait::async_trait;
@@ -20,10 +20,10 @@ use crate::{
     checks::{Data, Seen},
     disk::ConfigWriter,
     server::Role,
-    world::{Handle, Ms, World},
+    world::{EPOCH, Handle, Ms, World},
 };
 
-/// When a server's files were last written, and what they held then.
+/// What a server's files held when they were last written, and the host's time of day then.
 #[derive(Clone, Copy, Debug)]
 pub struct FileTimes {
     appended: (Data, Ms),
@@ -31,16 +31,18 @@ pub struct FileTimes {
 }
 
 impl FileTimes {
-    pub const NEW: Self = Self { appended: (Data::EMPTY, 0), saved: (Data::EMPTY, 0) };
+    pub const NEW: Self = Self { appended: (Data::EMPTY, EPOCH), saved: (Data::EMPTY, EPOCH) };
 }
 
 impl World {
     pub fn stamp_files(&mut self) {
-        for server in &mut self.servers {
+        for node in 0..self.servers.len() {
+            let time_of_day = self.time_of_day(node);
+            let server = &mut self.servers[node];
             let FileTimes { appended, saved } = &mut server.file_times;
             for (stamp, data) in [(appended, server.data), (saved, server.saved.0)] {
                 if stamp.0 != data {
-                    *stamp = (data, self.now);
+                    *stamp = (data, time_of_day);
                 }
             }
             if server.is_linked {
@@ -96,14 +98,17 @@ impl FailureControl for Handle {
         let server = &world.servers[self.node];
         let (data, at) =
             if world.setup.is_durable { server.file_times.appended } else { server.file_times.saved };
-        let age = Duration::from_millis(world.now - at);
+        let at = SystemTime::UNIX_EPOCH + Duration::from_millis(at);
         Ok(match data {
             Data::EMPTY => StoredData::Nothing,
-            _ if world.setup.is_durable => {
-                StoredData::Log { age, bytes: 0, has_later_snapshot: false, has_final_save: false }
-            }
+            _ if world.setup.is_durable => StoredData::Log {
+                appended_at: at,
+                bytes: 0,
+                has_later_snapshot: false,
+                has_final_save: false,
+            },
             _ => StoredData::Snapshot {
-                age,
+                saved_at: at,
                 position: Some((crate::server::label(server.saved.1), data.offset)),
             },
         })

@@ -94,6 +94,7 @@ pub enum Kind {
     CutMesh,
     /// Delays the command or proposal in its socket.
     Delay,
+    /// Sets the host's clock. A jump that lasts an even number of milliseconds is corrected after that.
     ClockJump,
     /// An operator performs a manual switchover.
     ManualMove,
@@ -290,7 +291,12 @@ impl World {
             Kind::KillServer | Kind::Reboot => self.crash(node, time),
             Kind::PowerLoss => self.cut_power(node, time),
             Kind::CutMesh => self.mesh.cut(node, until),
-            Kind::ClockJump => self.sidecars[node].clock_ahead_ms = self.rng.i64(-3_600_000..3_600_000),
+            Kind::ClockJump => {
+                self.sidecars[node].clock_ahead_ms = self.rng.i64(-3_600_000..3_600_000);
+                if time.is_multiple_of(2) {
+                    self.after(time, move |world| world.sidecars[node].clock_ahead_ms = 0);
+                }
+            }
             Kind::Outside(change) => self.change_outside(node % self.servers.len(), change, time),
             Kind::ManualMove => self.move_by_hand(partner),
             Kind::Delay => {

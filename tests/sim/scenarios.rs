@@ -580,6 +580,17 @@ fn a_sidecar_that_restarts_after_its_server_s_crash_dates_its_copy_like_the_othe
 }
 
 #[test]
+fn a_clock_that_is_corrected_after_the_crash_does_not_change_the_ages_of_the_files() {
+    let (symptom, onset) = (Symptom::WontStart, Onset::Upgraded);
+    let bad = BadRelease { symptom, scope: Scope::All, onset, delay: 0, reaction: 50_000 };
+    for node in 0..3 {
+        let setup = faults! { After(0) => ClockJump Node(node), 35; };
+        let setup = Setup { is_durable: true, ..setup }.with_bad_release(bad);
+        assert_never(&run(&setup, Seen::RevivedByRestart), Seen::RevivedWithConsent);
+    }
+}
+
+#[test]
 fn a_rollback_asks_for_working_saves_if_only_the_master_s_memory_has_every_write() {
     let (symptom, onset) = (Symptom::CantSave, Onset::Upgraded);
     let bad = BadRelease { symptom, scope: Scope::All, onset, delay: 0, reaction: 9000 };

@@ -35,7 +35,7 @@ pub type Ms = u64;
 
 /// Interval at which clients write, replicas catch up and managers check the servers.
 pub const TICK: Ms = 500;
-const EPOCH: Ms = 1_800_000_000_000;
+pub const EPOCH: Ms = 1_800_000_000_000;
 
 enum Event {
     Wake(Waker),
@@ -130,6 +130,11 @@ impl World {
             rng,
             setup,
         }
+    }
+
+    /// Returns what a host's clock shows.
+    pub fn time_of_day(&self, node: usize) -> Ms {
+        (EPOCH + self.now).saturating_add_signed(self.sidecars[node].clock_ahead_ms)
     }
 
     pub fn after(&mut self, delay: Ms, call: impl FnOnce(&mut Self) + Send + 'static) {
@@ -270,8 +275,7 @@ impl Clock for Handle {
     }
 
     fn time_of_day(&self) -> Timestamp {
-        let world = self.lock();
-        Timestamp((EPOCH + world.now).saturating_add_signed(world.sidecars[self.node].clock_ahead_ms))
+        Timestamp(self.lock().time_of_day(self.node))
     }
 
     async fn sleep(&self, time: Duration) {

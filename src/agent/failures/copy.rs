@@ -1,6 +1,6 @@
 //! Describes this node's copy of the data for a revival.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use segue_api::cause_code::CauseCode;
 use segue_store::{
@@ -15,10 +15,10 @@ use segue_upgrade::{
         queries::RepairQueries,
         repairs::{CopySource, DataCopy, Revival, ServerOutage},
     },
-    steps::Generation,
+    steps::{Generation, Timestamp},
 };
 
-use super::{Round, files};
+use super::{Round, clock_history::Age, files};
 use crate::node::{EMPTY_OFFSET_MAX, change::data_plan, is_release};
 
 impl Round<'_> {
@@ -106,10 +106,19 @@ impl Round<'_> {
         if known.keys == 0 && !has_position {
             return Some(DataCopy { source: CopySource::Nothing, ..DataCopy::default() });
         }
-        let written_at_ms = match known.unlinked_for {
-            Some(unlinked_for) => Some(self.ms_before(unlinked_for)),
+        let (written_at_ms, has_uncertain_age) = match known.unlinked_for {
+            Some(Duration::ZERO) => (Some(self.mesh.now().0), false),
+            // The server measures that by the time of day.
+            Some(unlinked_for) => {
+                let now = SystemTime::UNIX_EPOCH + Duration::from_millis(self.node.clock.time_of_day().0);
+                let age = self.age_of(now.checked_sub(unlinked_for)?);
+                (Some(self.ms_before(age.estimate)), !age.is_certain)
+            }
             // It has only what it loaded at its start.
-            None => self.copy_in_files().await.written_at_ms,
+            None => {
+                let files = self.copy_in_files().await;
+                (files.written_at_ms, files.has_uncertain_age)
+            }
         };
         let in_sync_at_ms = self.node.sightings.lock().in_sync_at().map(|at| self.agreed_ms(at));
         // The new release might crash as a master too. But while this server restarts, a manager would promote an older copy.
@@ -122,7 +131,8 @@ impl Round<'_> {
             position: has_position.then(|| (own.replication_id.clone(), own.offset)),
             last_write,
             written_at_ms,
-            complete_until_ms: in_sync_at_ms.min(written_at_ms),
+            has_uncertain_age,
+            complete_until_ms: in_sync_at_ms.min(written_at_ms).filter(|_| !has_uncertain_age),
             is_current: known.has_current_log,
             restarts: runs_new && self.is_changed() && !has_manager && self.obstacle().is_none(),
             has_wrong_release: runs_new != (self.goal() == Generation::New),
@@ -145,15 +155,20 @@ impl Round<'_> {
                 DataCopy { source: CopySource::Log, has_later_snapshot, ..base }
             }
             Ok(StoredData::ReplacedLog { .. }) => DataCopy { source: CopySource::Log, ..base },
-            Ok(StoredData::Log { age, bytes, has_later_snapshot, .. }) => {
-                let written_at_ms = Some(self.ms_before(age));
-                let complete_until_ms =
-                    if known.has_current_log { in_sync_at_ms } else { in_sync_at_ms.min(written_at_ms) };
+            Ok(StoredData::Log { appended_at, bytes, has_later_snapshot, .. }) => {
+                let age = self.age_of(appended_at);
+                let written_at_ms = Some(self.ms_before(age.estimate));
+                let complete_until_ms = if known.has_current_log {
+                    in_sync_at_ms
+                } else {
+                    in_sync_at_ms.min(written_at_ms).filter(|_| age.is_certain)
+                };
                 let is_current = known.has_current_log;
                 let logging = last_status.filter(|_| is_current);
                 DataCopy {
                     source: CopySource::Log,
                     written_at_ms,
+                    has_uncertain_age: !age.is_certain,
                     complete_until_ms,
                     is_current,
                     has_later_snapshot,
@@ -166,14 +181,16 @@ impl Round<'_> {
                     ..base
                 }
             }
-            Ok(StoredData::Snapshot { age, position }) => {
-                let saved_at_ms = self.ms_before(age);
+            Ok(StoredData::Snapshot { saved_at, position }) => {
+                let age = self.age_of(saved_at);
+                let saved_at_ms = self.ms_before(age.estimate);
                 DataCopy {
                     source: CopySource::Snapshot,
                     last_write: position.clone().map(|(history, offset)| LastWrite { history, offset }),
                     position,
                     written_at_ms: Some(saved_at_ms),
-                    complete_until_ms: in_sync_at_ms.min(Some(saved_at_ms)),
+                    has_uncertain_age: !age.is_certain,
+                    complete_until_ms: in_sync_at_ms.min(Some(saved_at_ms)).filter(|_| age.is_certain),
                     unsaved_changes: unsaved_changes(&known, saved_at_ms, seen_at_ms),
                     ..base
                 }
@@ -201,6 +218,11 @@ impl Round<'_> {
         (is_at_risk && !self.transaction.waives(CauseCode::ONLY_COPY)).then(|| {
             "the hook set_aside may discard it: start that server yourself, or waive only-copy if the hook converts files".to_owned()
         })
+    }
+
+    fn age_of(&self, time: SystemTime) -> Age {
+        let time = Timestamp(0).after(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
+        self.clock_history.age_of(time, self.node.clock.uptime())
     }
 
     /// Converts one of the host's uptimes to the upgrade's clock.

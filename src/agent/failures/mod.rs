@@ -2,6 +2,7 @@
 //!
 //! No other sidecar can tell a server that has crashed from one that is cut off, so a master is replaced only on this report.
 
+mod clock_history;
 mod copy;
 mod diverged;
 pub(crate) mod files;
@@ -30,6 +31,7 @@ use segue_upgrade::{
     transaction::{Phase, Transaction},
 };
 
+use clock_history::ClockHistory;
 use diverged::CopyKeeper;
 
 use crate::{
@@ -68,6 +70,7 @@ struct Round<'a> {
     driver: &'a dyn Store,
     upkeep: &'a dyn Upkeep,
     transaction: &'a Transaction,
+    clock_history: &'a ClockHistory,
 }
 
 impl Failures {
@@ -87,7 +90,9 @@ impl Failures {
         let mut states = mesh.states();
         let mut takeover_at = None;
         let mut lacks_clocks_since = None;
+        let mut clock_history = ClockHistory::open(node);
         while mesh.next_round(&mut states).await {
+            clock_history.update(node);
             if let Some(latest) = mesh.state().transaction.as_ref().filter(|_| mesh.is_current()) {
                 keeper.round(latest).await;
             }
@@ -100,7 +105,8 @@ impl Failures {
                 node.sightings.lock().unreported_restart = None;
                 continue;
             };
-            let round = Round { failures: self, node, mesh, driver, upkeep, transaction };
+            let clock_history = &clock_history;
+            let round = Round { failures: self, node, mesh, driver, upkeep, transaction, clock_history };
             round.report_served_history().await;
             report_restart(node, mesh, transaction).await;
             round.report_withheld_syncs().await;

@@ -135,15 +135,16 @@ pub(super) fn incomparable(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerNa
     revival.copies.iter().filter(is_incomparable).map(|(node, _)| node.clone()).collect()
 }
 
-/// Returns the nodes whose files are older than the chosen copy only by their modification times, because no running sidecar has
-/// seen their servers. Those times are wrong if the host's clock has been corrected since.
-pub(super) fn dated_by_files(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerName> {
-    let is_dated_by_files = |(node, copy): &(&PeerName, &DataCopy)| {
-        **node != chosen.node
-            && copy.seen_at_ms.is_none()
-            && includes_by_position(&chosen.copy, copy).is_none()
+/// Returns the nodes whose copies are older than the chosen files only by the time on those. Files from before a reboot look newer
+/// than they are if the host's clock was ahead then, which no sidecar can detect.
+pub(super) fn outdated_by_file_time(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerName> {
+    if chosen.copy.source == CopySource::Memory || chosen.copy.is_current {
+        return Vec::new();
+    }
+    let is_compared_by_time = |(node, copy): &(&PeerName, &DataCopy)| {
+        **node != chosen.node && includes_by_position(&chosen.copy, copy).is_none()
     };
-    revival.copies.iter().filter(is_dated_by_files).map(|(node, _)| node.clone()).collect()
+    revival.copies.iter().filter(is_compared_by_time).map(|(node, _)| node.clone()).collect()
 }
 
 /// Returns the revival with its copies' times as they would be if all hosts had the same time of day.
@@ -289,8 +290,8 @@ pub(super) fn hung_with_writes<'a>(revival: &'a Revival, copy: &DataCopy) -> Opt
 
 /// Returns whether `copy` is known to be at least as new as `other`.
 fn includes(copy: &DataCopy, other: &DataCopy) -> bool {
-    includes_by_position(copy, other)
-        .unwrap_or_else(|| includes_by_time(copy, other) && clock_conflict(copy, other).is_none())
+    let are_times_reliable = !other.has_uncertain_age && clock_conflict(copy, other).is_none();
+    includes_by_position(copy, other).unwrap_or_else(|| are_times_reliable && includes_by_time(copy, other))
 }
 
 /// Like [`includes`], but takes the times at face value. That is good enough for a proposal.

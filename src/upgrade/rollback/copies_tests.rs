@@ -230,6 +230,23 @@ fn times_show_the_newer_copy_only_beyond_the_margin() {
 }
 
 #[test]
+fn an_uncertain_age_proves_nothing() {
+    let uncertain = |copy| DataCopy { has_uncertain_age: true, ..copy };
+    let replica = DataCopy { complete_until_ms: Some(FAILED_AT_S * 1000), ..memory(9) };
+    let rebooted = DataCopy { is_current: false, ..log(10) };
+    let beside_replicas = |master| choice(&[master, replica.clone(), memory(8)]);
+    assert_eq!(beside_replicas(rebooted.clone()), "n2 Newest []");
+    assert_eq!(beside_replicas(uncertain(rebooted.clone())), r#"n2 Accepted ["n1"]"#);
+    assert_eq!(beside_replicas(uncertain(snapshot(1))), "n2 Newest []", "by offset");
+
+    let revival = revival(&[log(FAILED_AT_S), log(10), uncertain(rebooted)]);
+    let chosen = select(&revival, &shard(), &KeptFiles::new()).chosen.unwrap();
+    assert_eq!(unaccounted(&revival, &shard(), &chosen), ["n3".into()]);
+    let doubt = describe_doubt(&revival, &shard(), Some(&chosen), &KeptFiles::new());
+    assert!(doubt.contains("n2, 2m 30s old; ") && doubt.contains("n3, 2m 30s old (the age is "), "{doubt}");
+}
+
+#[test]
 fn a_server_that_hangs_is_killed_unasked_only_if_another_copy_has_its_writes() {
     let hung = |copy, at_s: u64| DataCopy {
         is_hung: true,

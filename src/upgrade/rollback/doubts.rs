@@ -17,17 +17,7 @@ pub(super) fn describe_doubt(
     kept_files: &KeptFiles,
 ) -> String {
     let describe = |node: &PeerName| match revival.copies.get(node) {
-        Some(copy) if copy.has_led_to_the_end && *node != revival.master => {
-            let described = describe_copy(node, copy, revival.began_at_ms);
-            format!("{described} (a master too, so it may lack the last writes of {})", revival.master)
-        }
-        Some(copy) if copy.seen_at_ms.is_none() && copy.source == CopySource::Log => {
-            let described = describe_copy(node, copy, revival.began_at_ms);
-            format!(
-                "{described} (possibly incomplete, because its sidecar has restarted since it last saw the server)"
-            )
-        }
-        Some(copy) => describe_copy(node, copy, revival.began_at_ms),
+        Some(copy) => describe_candidate(revival, node, copy),
         None => format!("nothing is known of {node}, whose sidecar has not answered"),
     };
     let kept = chosen.map(|chosen| newer_kept_files(revival, &chosen.copy, kept_files)).unwrap_or_default();
@@ -43,6 +33,24 @@ pub(super) fn describe_doubt(
     let Revival { master, outage, .. } = revival;
     let (outage, candidates) = (outage.describe(), candidates.join("; "));
     format!("the master {master} {outage}, and {problem}. The copies: {candidates}{conflicts}")
+}
+
+/// Describes a copy, with the reasons for which it may not be what it seems.
+fn describe_candidate(revival: &Revival, node: &PeerName, copy: &DataCopy) -> String {
+    let mut remarks = Vec::new();
+    if copy.has_led_to_the_end && *node != revival.master {
+        remarks.push(format!("a master too, so it may lack the last writes of {}", revival.master));
+    } else if copy.seen_at_ms.is_none() && copy.source == CopySource::Log {
+        remarks.push(
+            "possibly incomplete, because its sidecar has restarted since it last saw the server".to_owned(),
+        );
+    }
+    if copy.has_uncertain_age {
+        remarks
+            .push("the age is uncertain, because the host may have rebooted or had its clock set".to_owned());
+    }
+    let described = describe_copy(node, copy, revival.began_at_ms);
+    if remarks.is_empty() { described } else { format!("{described} ({})", remarks.join(", and ")) }
 }
 
 /// Returns a sentence about the copies whose ages can't be compared with that of the chosen one, if there are any.

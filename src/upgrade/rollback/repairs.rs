@@ -166,6 +166,9 @@ pub struct DataCopy {
     pub loaded_by: Option<String>,
     /// It has no write from after this time.
     pub written_at_ms: Option<u64>,
+    /// Whether that time is only an estimate, because the host's clock may have been set since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_uncertain_age: bool,
     /// It has its master's writes up to this time, except for the replication lag.
     pub complete_until_ms: Option<u64>,
     /// Whether it has every write that this server has executed.

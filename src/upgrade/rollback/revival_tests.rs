@@ -139,12 +139,18 @@ fn an_older_copy_with_another_history_is_kept_once_a_master_has_restarted_withou
 }
 
 #[test]
-fn files_that_only_their_modification_time_shows_to_be_older_are_kept() {
-    let unseen = DataCopy { is_current: false, seen_at_ms: None, complete_until_ms: None, ..log(0) };
-    let newest = DataCopy { complete_until_ms: Some(60_000), ..memory(2) };
-    let window = Window::with_failed_master(&[unseen, snapshot(1), newest]);
-    assert_eq!(window.pending(), [(0, Step::Stop)], "the choice needs no consent");
-    assert_eq!(Vec::from_iter(&window.upgrade.repairs().unwrap().files_to_keep), [&window.nodes[0]]);
+fn a_copy_is_kept_if_only_the_time_on_the_chosen_files_shows_that_they_include_it() {
+    let older = DataCopy { is_current: false, complete_until_ms: None, ..log(0) };
+    for (newest, is_kept) in [(snapshot(2), true), (memory(2), false)] {
+        let newest = DataCopy { complete_until_ms: Some(60_000), ..newest };
+        let window = Window::with_failed_master(&[older.clone(), snapshot(1), newest]);
+        let repairs = window.upgrade.repairs().unwrap();
+        assert_eq!(repairs.revivals[0].chosen.as_ref().unwrap().assurance, Assurance::Newest);
+        assert_eq!(
+            Vec::from_iter(&repairs.files_to_keep),
+            Vec::from_iter(is_kept.then_some(&window.nodes[0]))
+        );
+    }
 }
 
 #[test]

@@ -126,7 +126,7 @@ impl DataFiles {
             }
             let has_saved_at_exit = last_log.shutdown.is_some_and(|shutdown| shutdown.has_saved);
             return Ok(StoredData::Log {
-                age: age(self.appended_at(dir)),
+                appended_at: self.appended_at(dir),
                 bytes,
                 has_later_snapshot: self.may_be_ahead_of_log(dir, last_log),
                 has_final_save: has_saved_at_exit && self.is_snapshot_begun_after_log(dir),
@@ -136,7 +136,7 @@ impl DataFiles {
         if !snapshot.try_exists().with_context(|| format!("cannot read {}", dir.display()))? {
             return Ok(StoredData::Nothing);
         }
-        Ok(StoredData::Snapshot { age: age(saved_at(&snapshot)?), position: header::position(&snapshot) })
+        Ok(StoredData::Snapshot { saved_at: saved_at(&snapshot)?, position: header::position(&snapshot) })
     }
 
     /// Returns whether the append-only files have the newest data, although `appendonly` may have changed since it was recorded.
@@ -163,7 +163,7 @@ impl DataFiles {
         is_unseen && !was_used_to_the_end && self.is_snapshot_begun_after_log(dir)
     }
 
-    /// Returns whether the snapshot has every write in the append-only files, even if it was saved in the background.
+    /// Returns whether, by their times, the snapshot has every write in the append-only files, even if it was saved in the background.
     pub(super) fn has_much_later_snapshot(&self, dir: &Path) -> bool {
         self.is_saved_after(dir, self.appended_at(dir) + FORK_LAG_MAX)
     }
@@ -236,10 +236,6 @@ fn saved_at(snapshot: &Path) -> Result<SystemTime> {
     let Some(at_s) = header::saved_at_s(snapshot) else { return Ok(modified) };
     let second = SystemTime::UNIX_EPOCH + Duration::from_secs(at_s.into());
     Ok(modified.clamp(second, second + Duration::from_millis(999)))
-}
-
-fn age(time: SystemTime) -> Duration {
-    time.elapsed().unwrap_or_default()
 }
 
 #[cfg(test)]
