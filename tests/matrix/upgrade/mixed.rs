@@ -146,8 +146,12 @@ fn replace_sidecars(release: earlier::Release, etcd: &'static str) -> Result<()>
             let command = |word| lab.command_at(&lab.nodes[2..], &[word]).map(drop);
             return command("pause").and_then(|()| command("resume"));
         }
-        let is_refused = || Ok(lab.nodes[2].sidecar.log_text().contains("newer ").then_some(()));
-        wait_for(SYNC_TIME_MAX, is_refused)?.context("an earlier sidecar takes part again")
+        // The first release suspects a newer one only if it fails at an entry, and not at a snapshot of the Raft log.
+        let refusals = ["newer ", "the mesh's file holds what can't be read"];
+        let log = || lab.nodes[2].sidecar.log_text();
+        let is_refused = || Ok(refusals.iter().any(|refusal| log().contains(refusal)).then_some(()));
+        wait_for(SYNC_TIME_MAX, is_refused)?
+            .with_context(|| format!("an earlier sidecar takes part again\n{}", log()))
     });
     let back = lab.nodes[2].sidecar.replace(Path::new(SEGUE));
     lab.stores[1].unblock("install")?;
