@@ -208,7 +208,7 @@ fn of_revived(ChosenCopy { node, copy, assurance }: &ChosenCopy) -> Option<Reaso
         (Assurance::Complete, _) if copy.has_later_snapshot => (
             DataLoss::Unknown,
             format!(
-                "{restored}, and a later snapshot has further writes if appendonly had just been turned off"
+                "the snapshot of {node} looks later than its append-only files, and has further writes if appendonly had just been turned off"
             ),
         ),
         (Assurance::Complete, _) => return None,

@@ -75,32 +75,6 @@ fn a_write_after_the_clock_was_set_back_is_not_lost() -> Result<()> {
 }
 
 #[test]
-fn a_log_that_can_not_be_converted_is_kept_if_a_much_later_snapshot_replaces_it() -> Result<()> {
-    for has_hook in [false, true] {
-        let site = upgraded("redis-7.0", has_hook)?;
-        let server = &site.nodes[0];
-        save_after_deleting_new_content(server)?;
-        server.crash()?;
-        backdate_log(server, CLOCK_STEP)?;
-        let said = site.upgrade("rollback")?;
-        assert_all_run(&site, "redis-7.0")?;
-        assert_eq!(server.ask::<u8>("EXISTS kept")?, 1);
-        assert_lists_kept_log(server, &said)?;
-    }
-    Ok(())
-}
-
-fn assert_lists_kept_log(server: &Node, said: &str) -> Result<()> {
-    let (_, result) =
-        said.split_once("It is not known whether data was lost").with_context(|| said.to_owned())?;
-    let mut entries = fs::read_dir(&server.dir)?.flatten().map(|entry| entry.path());
-    let is_listed_log =
-        |dir: PathBuf| dir.join("appendonlydir").exists() && result.contains(&*dir.to_string_lossy());
-    ensure!(entries.any(is_listed_log), "{said}");
-    Ok(())
-}
-
-#[test]
 fn a_converted_leftover_does_not_look_newer_than_the_snapshot() -> Result<()> {
     let site = upgraded("redis-7.0", false)?;
     let server = &site.nodes[0];
@@ -137,20 +111,20 @@ fn the_snapshot_of_a_logged_shutdown_replaces_a_log_that_has_writes_of_deleted_c
     Ok(())
 }
 
-/// Returns a crashed server whose log can't be converted, and has a write that its later snapshot lacks.
-fn crashed_after_fork(has_hook: bool) -> Result<Site> {
+/// Returns a crashed server whose log can't be converted, and has a write that its seemingly later snapshot lacks.
+fn crashed_after_save(has_hook: bool) -> Result<Site> {
     let site = upgraded("redis-7.0", has_hook)?;
     let server = &site.nodes[0];
     save_after_deleting_new_content(server)?;
     server.ask::<()>("SET late 1")?;
     server.crash()?;
-    backdate_log(server, FORK_LAG)?;
+    backdate_log(server, CLOCK_STEP)?;
     Ok(site)
 }
 
 #[test]
 fn a_new_release_that_still_starts_saves_a_log_that_can_not_be_converted() -> Result<()> {
-    let site = crashed_after_fork(false)?;
+    let site = crashed_after_save(false)?;
     // The server's log then doesn't show the save of its next stop.
     let config = &site.nodes[0].file();
     fs::write(config, fs::read_to_string(config)? + "loglevel warning\n")?;
@@ -162,23 +136,43 @@ fn a_new_release_that_still_starts_saves_a_log_that_can_not_be_converted() -> Re
 
 #[test]
 fn the_sample_hook_replaces_such_a_log_only_with_consent_and_the_result_lists_it() -> Result<()> {
-    let site = crashed_after_fork(true)?;
+    let site = crashed_after_save(true)?;
     let parts = ["its snapshot may lack the last writes", "--accept-losses"];
     assert_fails_with(site.segue(0, ROLLBACK), &parts)?;
 
     let said = site.upgrade("rollback --accept-losses")?;
     assert_all_run(&site, "redis-7.0")?;
-    assert_lists_kept_log(&site.nodes[0], &said)
+    let (_, result) =
+        said.split_once("It is not known whether data was lost").with_context(|| said.clone())?;
+    let mut entries = fs::read_dir(&site.nodes[0].dir)?.flatten().map(|entry| entry.path());
+    let is_listed_log =
+        |dir: PathBuf| dir.join("appendonlydir").exists() && result.contains(&*dir.to_string_lossy());
+    ensure!(entries.any(is_listed_log), "{said}");
+    Ok(())
 }
 
 #[test]
 fn consent_ends_the_rollback_of_a_new_release_that_starts_but_can_not_save() -> Result<()> {
-    let site = crashed_after_fork(false)?;
+    let site = crashed_after_save(false)?;
     let server = &site.nodes[0];
     obstruct_saves(server)?;
     assert_fails_with(site.segue(0, ROLLBACK), &["can't be converted", "--accept-losses"])?;
     site.upgrade("rollback --accept-losses")?;
     assert_all_run(&site, "redis-7.0")?;
+    assert_eq!(server.ask::<u8>("EXISTS kept late")?, 2);
+    Ok(())
+}
+
+#[test]
+fn the_refusal_of_a_log_s_content_gives_the_flag_that_omits_it() -> Result<()> {
+    let site = upgraded("redis-7.0", false)?;
+    let server = &site.nodes[0];
+    save_after_deleting_new_content(server)?;
+    server.ask::<()>("SET late 1")?;
+    server.crash()?;
+    fs::remove_file(server.dir.join("dump.rdb"))?;
+    let said = site.upgrade("rollback")?;
+    ensure!(said.contains("--accept-losses omits that"), "{said}");
     assert_eq!(server.ask::<u8>("EXISTS kept late")?, 2);
     Ok(())
 }

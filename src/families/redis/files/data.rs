@@ -141,9 +141,22 @@ impl DataFiles {
 
     /// Returns an append-only file that the manifest lists, but that doesn't exist.
     pub(crate) fn missing_part(&self, dir: &Path) -> Option<PathBuf> {
+        self.listed_parts(dir)?.into_iter().find(|part| !part.exists())
+    }
+
+    /// Returns the paths of the append-only files in the manifest, in the order in which a server loads them.
+    fn listed_parts(&self, dir: &Path) -> Option<Vec<PathBuf>> {
         let manifest = Manifest::parse(&read_manifest(&self.manifest(dir))?).ok()?;
-        let mut parts = manifest.loaded().map(|part| dir.join(&self.append_dir).join(path_of(&part.name)));
-        parts.find(|part| !part.exists())
+        Some(manifest.loaded().map(|part| dir.join(&self.append_dir).join(path_of(&part.name))).collect())
+    }
+
+    /// Returns the time on the append-only file that has the last write. If the clock has been set back, an earlier file has a
+    /// later time.
+    pub(super) fn last_write_at(&self, dir: &Path) -> SystemTime {
+        // Beside a single file, the manifest may be a leftover.
+        let parts = self.listed_parts(dir).filter(|_| !dir.join(&self.append_file).exists());
+        let modified = parts.and_then(|parts| fs::metadata(parts.last()?).ok()?.modified().ok());
+        modified.unwrap_or_else(|| self.appended_at(dir))
     }
 
     /// Returns whether there is a snapshot or an append-only file.

@@ -41,5 +41,6 @@ pub use data::{DataFiles, read_manifest, written_bytes};
 pub use fit::fit_nodes;
 pub use grammar::{Word, bytes_of, join, path_of, split};
 pub use module_files::ModuleFiles;
+pub(crate) use refit::RefusedContent;
 pub use refit::{FinalSave, Fitted, Refit, link_or_copy, verify_snapshot};
 pub(crate) use remains::{FileEvidence, LastLog, LoggedShutdown};

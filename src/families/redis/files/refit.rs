@@ -47,6 +47,11 @@ pub enum Fitted {
     Empty(String),
 }
 
+/// The files have content that the release can't hold.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct RefusedContent(String);
+
 /// What is known about the snapshot beside a server's append-only files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FinalSave {
@@ -55,6 +60,7 @@ pub enum FinalSave {
     /// The stop has saved none.
     Skipped,
     /// It may be from a background save. That creates its file some time after the fork, so it may lack writes that look older.
+    /// So may any snapshot after which the clock was set back.
     Unknown,
     /// Likewise, but it may replace a log that can't be converted.
     Presumed,
@@ -119,19 +125,16 @@ impl Refit<'_> {
         if may_be_complete && save == FinalSave::Done {
             return self.use_snapshot(original, None);
         }
-        // That is no proof, because the clock may have been set back between the save and later writes.
-        let seems_complete = may_be_complete && files.has_much_later_snapshot(dir);
-        let may_lose = original.is_some() && !seems_complete;
         let converted = match in_place {
-            Some(conversion) => self.rewrite_log(&conversion, &self.parts_in_place(), may_lose),
-            None => self.join_log(may_lose),
+            Some(conversion) => self.rewrite_log(&conversion, &self.parts_in_place(), original.is_some()),
+            None => self.join_log(original.is_some()),
         };
         match converted.context("its append-only files can't be converted") {
             // They may have writes of content that has been deleted since.
             Err(why) if may_be_complete => {
                 self.reporter.check()?;
                 ensure!(
-                    seems_complete || save == FinalSave::Presumed,
+                    save == FinalSave::Presumed,
                     "{why:#}, and its snapshot may lack the last writes (segue upgrade rollback --accept-losses continues anyway)"
                 );
                 self.use_snapshot(original, Some(&why))
@@ -386,6 +389,9 @@ fn run(options: &convert::Options, reporter: &Reporter) -> Result<Report> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     match runtime.block_on(convert::run(options, abandoned, &progress)) {
         Ok(report) => Ok(report),
+        Err(failure) if matches!(failure.cause, convert::Cause::Refused { .. }) => {
+            bail!(RefusedContent(failure.cause.to_string()))
+        }
         Err(failure) => bail!("{}", failure.cause),
     }
 }

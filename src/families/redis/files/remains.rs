@@ -20,9 +20,6 @@ const KEPT_PREFIX: &str = "kept-by-rollback";
 /// How much earlier than a poll a file may be dated although it was written after the server's reply.
 const POLL_MARGIN: Duration = Duration::from_millis(100);
 
-/// How long after its fork a background save has begun to write, even on a busy host.
-const FORK_LAG_MAX: Duration = Duration::from_secs(5);
-
 /// What may be newer than the record of a stopped server's files.
 pub(crate) struct FileEvidence<'a> {
     pub config: Option<&'a ConfigFiles>,
@@ -126,7 +123,7 @@ impl DataFiles {
             }
             let has_saved_at_exit = last_log.shutdown.is_some_and(|shutdown| shutdown.has_saved);
             return Ok(StoredData::Log {
-                appended_at: self.appended_at(dir),
+                appended_at: self.last_write_at(dir),
                 bytes,
                 has_later_snapshot: self.may_be_ahead_of_log(dir, last_log),
                 has_final_save: has_saved_at_exit && self.is_snapshot_begun_after_log(dir),
@@ -163,18 +160,9 @@ impl DataFiles {
         is_unseen && !was_used_to_the_end && self.is_snapshot_begun_after_log(dir)
     }
 
-    /// Returns whether, by their times, the snapshot has every write in the append-only files, even if it was saved in the background.
-    pub(super) fn has_much_later_snapshot(&self, dir: &Path) -> bool {
-        self.is_saved_after(dir, self.appended_at(dir) + FORK_LAG_MAX)
-    }
-
     fn is_log_outdated(&self, dir: &Path) -> bool {
-        self.is_saved_after(dir, self.appended_at(dir))
-    }
-
-    fn is_saved_after(&self, dir: &Path, time: SystemTime) -> bool {
         // A conversion preserves the time in the snapshot's header.
-        saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > time)
+        saved_at(&dir.join(&self.snapshot)).is_ok_and(|at| at > self.appended_at(dir))
     }
 
     /// Returns the time of the data that a server would load from `dir`, if there is any.
@@ -378,15 +366,23 @@ mod tests {
     }
 
     #[test]
-    fn only_the_header_shows_that_a_snapshot_is_much_later_than_the_log() {
+    fn a_log_is_dated_by_its_last_file_even_if_an_earlier_one_has_a_later_time() {
         let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join("dump.rdb"), b"REDIS0009\xfa\x05ctime\xc2\x07\0\0\0").unwrap();
-        let log = fs::File::create(dir.path().join("appendonly.aof")).unwrap();
-        let saved_at = SystemTime::UNIX_EPOCH + Duration::from_millis(7999);
-        for (lag, expected) in [(FORK_LAG_MAX, false), (FORK_LAG_MAX + Duration::from_millis(1), true)] {
-            log.set_modified(saved_at - lag).unwrap();
-            assert_eq!(DataFiles::of(&Settings::new()).has_much_later_snapshot(dir.path()), expected);
+        let parts = dir.path().join("appendonlydir");
+        fs::create_dir(&parts).unwrap();
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        let manifest =
+            "file appendonly.aof.1.base.rdb seq 1 type b\nfile appendonly.aof.1.incr.aof seq 1 type i\n";
+        for (name, content, at_s) in
+            [("manifest", manifest, 90), ("1.base.rdb", "R", 90), ("1.incr.aof", "*", 30)]
+        {
+            let path = parts.join(format!("appendonly.aof.{name}"));
+            fs::write(&path, content).unwrap();
+            fs::File::open(&path).unwrap().set_modified(at(at_s)).unwrap();
         }
+        let files = DataFiles { appends: true, ..DataFiles::of(&Settings::new()) };
+        let found = files.examine(dir.path(), &LastLog::default()).unwrap();
+        assert!(matches!(found, StoredData::Log { appended_at, .. } if appended_at == at(30)), "{found:?}");
     }
 
     #[test]

@@ -75,7 +75,7 @@ use segue_store::{control::StartRole, driver::ConnectOptions, failure::AlignMode
 use crate::{
     connection::pool,
     files::{
-        DataFiles, FinalSave, Fitted, ModuleFiles, Refit, fit_nodes,
+        DataFiles, FinalSave, Fitted, ModuleFiles, Refit, RefusedContent, fit_nodes,
         judge::{Judge, Modules},
     },
 };
@@ -602,8 +602,12 @@ impl Node<'_> {
                 FinalSave::Unknown
             };
             let fitted = service.account.run(|| refit.for_only_copy(save, original.as_deref()));
-            return fitted
-                .map_err(|why| anyhow!("the master would start empty, because {why:#}; its data is intact"));
+            return fitted.map_err(|why| {
+                let can_omit = why.is::<RefusedContent>() && self.request.is_rollback && original.is_none();
+                let remedy =
+                    if can_omit { " (segue upgrade rollback --accept-losses omits that)" } else { "" };
+                anyhow!("the master would start empty, because {why:#}{remedy}; its data is intact")
+            });
         }
         let uses_snapshot = self.may_start_from_snapshot(record);
         let fitted = service.account.run(|| refit.for_replica(uses_snapshot))?;
