@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use segue_base::atomic_file;
-use segue_upgrade::steps::Timestamp;
+use segue_upgrade::{rollback::repairs::Dating, steps::Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::node::Node;
@@ -20,6 +20,9 @@ const ERAS_MAX: usize = 16;
 pub(super) struct ClockHistory {
     boot_id: Option<String>,
     eras: Vec<Era>,
+    /// The uptime at this process's first reading.
+    #[serde(skip)]
+    watched_since_ms: Option<i64>,
 }
 
 /// A period in which the clock was not set. Its bounds are uptimes. Two eras overlap, because the change is only known to have
@@ -37,7 +40,7 @@ struct Era {
 pub(super) struct Age {
     /// The least age that fits the history, or else the age by the present clock.
     pub estimate: Duration,
-    pub is_certain: bool,
+    pub dating: Dating,
 }
 
 impl ClockHistory {
@@ -47,7 +50,7 @@ impl ClockHistory {
         let stored: Option<Self> = atomic_file::read_json_or_log(&node.config().state.dir.join(FILE), advice);
         let boot_id = node.host.boot_id();
         let of_this_boot = stored.filter(|stored| boot_id.is_some() && stored.boot_id == boot_id);
-        let mut history = of_this_boot.unwrap_or(Self { boot_id, eras: Vec::new() });
+        let mut history = of_this_boot.unwrap_or(Self { boot_id, ..Self::default() });
         history.update(node);
         history
     }
@@ -68,6 +71,7 @@ impl ClockHistory {
     fn observe(&mut self, uptime: Duration, time_of_day: Timestamp) -> bool {
         let now_ms = milliseconds(uptime);
         let booted_at_ms = time_of_day.0.cast_signed().saturating_sub(now_ms);
+        self.watched_since_ms.get_or_insert(now_ms);
         let mut from_ms = now_ms;
         if let Some(present) = self.eras.last_mut() {
             from_ms = std::mem::replace(&mut present.until_ms, now_ms);
@@ -83,7 +87,7 @@ impl ClockHistory {
     /// Returns how long before this `uptime` the clock has shown that `time`.
     pub fn age_of(&self, time: Timestamp, uptime: Duration) -> Age {
         let Some((present, past)) = self.eras.split_last() else {
-            return Age { estimate: Duration::ZERO, is_certain: false };
+            return Age { estimate: Duration::ZERO, dating: Dating::Uncertain };
         };
         let now_ms = milliseconds(uptime);
         let present = &Era { until_ms: now_ms.saturating_add(DRIFT_MAX_MS.into()), ..*present };
@@ -94,10 +98,19 @@ impl ClockHistory {
         let may_predate_history = uptime_in(first) < first.from_ms;
         let at_ms = candidates_ms.iter().copied().max().unwrap_or_else(|| uptime_in(present));
         let age_ms = now_ms.saturating_sub(at_ms);
-        Age {
-            estimate: Duration::from_millis(age_ms.try_into().unwrap_or_default()),
-            is_certain: candidates_ms.len() == 1 && !may_predate_history,
-        }
+        let dating = if candidates_ms.len() != 1 || may_predate_history {
+            Dating::Uncertain
+        } else if Some(at_ms) < self.watched_since_ms {
+            Dating::Unwatched
+        } else {
+            Dating::Watched
+        };
+        Age { estimate: Duration::from_millis(age_ms.try_into().unwrap_or_default()), dating }
+    }
+
+    /// Returns whether a later file may have an earlier time.
+    pub fn has_been_set_back(&self) -> bool {
+        self.eras.array_windows().any(|[earlier, later]| later.booted_at_ms < earlier.booted_at_ms)
     }
 }
 
@@ -127,7 +140,7 @@ mod tests {
             history.observe(Duration::from_secs(reading.0), shown(*reading));
         }
         let age = history.age_of(shown(written), Duration::from_secs(readings.last().unwrap().0));
-        (age.estimate.as_secs(), age.is_certain)
+        (age.estimate.as_secs(), age.dating == Dating::Watched)
     }
 
     #[test]
@@ -152,6 +165,19 @@ mod tests {
     fn a_time_from_before_the_history_or_from_the_future_is_uncertain() {
         let steady = [(10, 0), (100, 0)];
         assert_eq!([9, 10, 102].map(|at_s| age_s(&steady, (at_s, 0))), [(91, false), (90, true), (0, false)]);
+    }
+
+    #[test]
+    fn a_later_sidecar_continues_the_history_but_has_not_watched_the_earlier_times() {
+        let mut first = ClockHistory::default();
+        for reading in [(10, 3_600_000), (100, 3_600_000), (101, 0)] {
+            assert!(!first.has_been_set_back());
+            first.observe(Duration::from_secs(reading.0), shown(reading));
+        }
+        let mut second: ClockHistory = serde_json::from_slice(&serde_json::to_vec(&first).unwrap()).unwrap();
+        assert!(!second.observe(Duration::from_secs(200), shown((200, 0))) && second.has_been_set_back());
+        let age = second.age_of(shown((95, 3_600_000)), Duration::from_secs(200));
+        assert_eq!(age, Age { estimate: Duration::from_secs(105), dating: Dating::Unwatched });
     }
 
     #[test]

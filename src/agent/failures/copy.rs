@@ -13,7 +13,7 @@ use segue_upgrade::{
     rollback::{
         log_index::{LastWrite, LogIndex},
         queries::RepairQueries,
-        repairs::{CopySource, DataCopy, Revival, ServerOutage},
+        repairs::{CopySource, DataCopy, Dating, Revival, ServerOutage},
     },
     steps::{Generation, Timestamp},
 };
@@ -106,18 +106,18 @@ impl Round<'_> {
         if known.keys == 0 && !has_position {
             return Some(DataCopy { source: CopySource::Nothing, ..DataCopy::default() });
         }
-        let (written_at_ms, has_uncertain_age) = match known.unlinked_for {
-            Some(Duration::ZERO) => (Some(self.mesh.now().0), false),
+        let (written_at_ms, dating) = match known.unlinked_for {
+            Some(Duration::ZERO) => (Some(self.mesh.now().0), Dating::Watched),
             // The server measures that by the time of day.
             Some(unlinked_for) => {
                 let now = SystemTime::UNIX_EPOCH + Duration::from_millis(self.node.clock.time_of_day().0);
                 let age = self.age_of(now.checked_sub(unlinked_for)?);
-                (Some(self.ms_before(age.estimate)), !age.is_certain)
+                (Some(self.ms_before(age.estimate)), age.dating)
             }
             // It has only what it loaded at its start.
             None => {
                 let files = self.copy_in_files().await;
-                (files.written_at_ms, files.has_uncertain_age)
+                (files.written_at_ms, files.dating)
             }
         };
         let in_sync_at_ms = self.node.sightings.lock().in_sync_at().map(|at| self.agreed_ms(at));
@@ -131,8 +131,8 @@ impl Round<'_> {
             position: has_position.then(|| (own.replication_id.clone(), own.offset)),
             last_write,
             written_at_ms,
-            has_uncertain_age,
-            complete_until_ms: in_sync_at_ms.min(written_at_ms).filter(|_| !has_uncertain_age),
+            dating,
+            complete_until_ms: complete_until_ms(in_sync_at_ms, written_at_ms, dating),
             is_current: known.has_current_log,
             restarts: runs_new && self.is_changed() && !has_manager && self.obstacle().is_none(),
             has_wrong_release: runs_new != (self.goal() == Generation::New),
@@ -161,17 +161,19 @@ impl Round<'_> {
                 let complete_until_ms = if known.has_current_log {
                     in_sync_at_ms
                 } else {
-                    in_sync_at_ms.min(written_at_ms).filter(|_| age.is_certain)
+                    complete_until_ms(in_sync_at_ms, written_at_ms, age.dating)
                 };
                 let is_current = known.has_current_log;
+                // The server may have turned its log off, and then saved a snapshot that looks earlier.
+                let may_hide_snapshot = !is_current && self.clock_history.has_been_set_back();
                 let logging = last_status.filter(|_| is_current);
                 DataCopy {
                     source: CopySource::Log,
                     written_at_ms,
-                    has_uncertain_age: !age.is_certain,
+                    dating: age.dating,
                     complete_until_ms,
                     is_current,
-                    has_later_snapshot,
+                    has_later_snapshot: has_later_snapshot || may_hide_snapshot,
                     last_write: logging.as_ref().and_then(|own| end_of_log(own, &known, bytes)),
                     log_index: logging.filter(|own| own.is_master).map(|own| LogIndex {
                         history: own.replication_id,
@@ -189,8 +191,8 @@ impl Round<'_> {
                     last_write: position.clone().map(|(history, offset)| LastWrite { history, offset }),
                     position,
                     written_at_ms: Some(saved_at_ms),
-                    has_uncertain_age: !age.is_certain,
-                    complete_until_ms: in_sync_at_ms.min(Some(saved_at_ms)).filter(|_| age.is_certain),
+                    dating: age.dating,
+                    complete_until_ms: complete_until_ms(in_sync_at_ms, Some(saved_at_ms), age.dating),
                     unsaved_changes: unsaved_changes(&known, saved_at_ms, seen_at_ms),
                     ..base
                 }
@@ -233,6 +235,11 @@ impl Round<'_> {
     fn ms_before(&self, age: Duration) -> u64 {
         self.mesh.now().0.saturating_sub(age.as_millis().try_into().unwrap_or(u64::MAX))
     }
+}
+
+/// Returns [`DataCopy::complete_until_ms`] for a copy that may lack what its server has received after `written_at_ms`.
+fn complete_until_ms(in_sync_at_ms: Option<u64>, written_at_ms: Option<u64>, dating: Dating) -> Option<u64> {
+    in_sync_at_ms.min(written_at_ms).filter(|_| dating != Dating::Uncertain)
 }
 
 /// Returns where the writes end in the log of a server that was last seen with this `status`, unless its `bytes` have grown since.

@@ -7,7 +7,9 @@ use std::{
 
 use segue_core::PeerName;
 
-use super::repairs::{Assurance, ChosenCopy, CopySource, DataCopy, Revival, ServerOutage, TIME_MARGIN_MS};
+use super::repairs::{
+    Assurance, ChosenCopy, CopySource, DataCopy, Dating, Revival, ServerOutage, TIME_MARGIN_MS,
+};
 
 /// How long after one poll the next has begun, even on a busy host.
 const POLL_GAP_MAX_MS: u64 = 2000;
@@ -135,16 +137,24 @@ pub(super) fn incomparable(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerNa
     revival.copies.iter().filter(is_incomparable).map(|(node, _)| node.clone()).collect()
 }
 
-/// Returns the nodes whose copies are older than the chosen files only by the time on those. Files from before a reboot look newer
-/// than they are if the host's clock was ahead then, which no sidecar can detect.
-pub(super) fn outdated_by_file_time(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerName> {
-    if chosen.copy.source == CopySource::Memory || chosen.copy.is_current {
-        return Vec::new();
-    }
-    let is_compared_by_time = |(node, copy): &(&PeerName, &DataCopy)| {
-        **node != chosen.node && includes_by_position(&chosen.copy, copy).is_none()
+/// Returns the nodes whose copies are kept because they [may only look older](may_be_misdated) than the chosen one.
+pub(super) fn misdated(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerName> {
+    // A snapshot from a full sync records its time by the clock of the master that has sent it.
+    let may_have_foreign_time = |copy: &DataCopy| {
+        let is_of_replica = copy.source == CopySource::Snapshot && !copy.has_led_to_the_end;
+        is_of_replica && includes_by_position(&chosen.copy, copy).is_none()
     };
-    revival.copies.iter().filter(is_compared_by_time).map(|(node, _)| node.clone()).collect()
+    let is_misdated = |(node, copy): &(&PeerName, &DataCopy)| {
+        **node != chosen.node && (may_be_misdated(&chosen.copy, copy) || may_have_foreign_time(copy))
+    };
+    revival.copies.iter().filter(is_misdated).map(|(node, _)| node.clone()).collect()
+}
+
+/// Returns whether a clock that was wrong while no sidecar ran could make `other` look older than `copy`. One that was behind
+/// dates `other` to before its sidecar's start. One that was ahead leaves no such sign on the files of `copy`.
+fn may_be_misdated(copy: &DataCopy, other: &DataCopy) -> bool {
+    let is_dated_by_files = copy.source != CopySource::Memory && !copy.is_current;
+    includes_by_position(copy, other).is_none() && (is_dated_by_files || !other.dating.is_watched())
 }
 
 /// Returns the revival with its copies' times as they would be if all hosts had the same time of day.
@@ -230,7 +240,7 @@ pub(super) fn unaccounted(revival: &Revival, shard: &[PeerName], chosen: &Chosen
     let clocks = [&by_time_of_day(revival), revival];
     let is_older_on = |timed: &Revival, node: &PeerName| {
         let copies = timed.copies.get(&chosen.node).zip(timed.copies.get(node));
-        copies.is_some_and(|(log, other)| includes(log, other))
+        copies.is_some_and(|(log, other)| includes(log, other) && !may_be_misdated(log, other))
     };
     let is_included = |node: &PeerName| {
         let other = revival.copies.get(node).filter(|other| !other.has_later_snapshot);
@@ -290,7 +300,7 @@ pub(super) fn hung_with_writes<'a>(revival: &'a Revival, copy: &DataCopy) -> Opt
 
 /// Returns whether `copy` is known to be at least as new as `other`.
 fn includes(copy: &DataCopy, other: &DataCopy) -> bool {
-    let are_times_reliable = !other.has_uncertain_age && clock_conflict(copy, other).is_none();
+    let are_times_reliable = other.dating != Dating::Uncertain && clock_conflict(copy, other).is_none();
     includes_by_position(copy, other).unwrap_or_else(|| are_times_reliable && includes_by_time(copy, other))
 }
 

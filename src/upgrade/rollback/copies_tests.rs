@@ -231,7 +231,7 @@ fn times_show_the_newer_copy_only_beyond_the_margin() {
 
 #[test]
 fn an_uncertain_age_proves_nothing() {
-    let uncertain = |copy| DataCopy { has_uncertain_age: true, ..copy };
+    let uncertain = |copy| DataCopy { dating: Dating::Uncertain, ..copy };
     let replica = DataCopy { complete_until_ms: Some(FAILED_AT_S * 1000), ..memory(9) };
     let rebooted = DataCopy { is_current: false, ..log(10) };
     let beside_replicas = |master| choice(&[master, replica.clone(), memory(8)]);
@@ -244,6 +244,15 @@ fn an_uncertain_age_proves_nothing() {
     assert_eq!(unaccounted(&revival, &shard(), &chosen), ["n3".into()]);
     let doubt = describe_doubt(&revival, &shard(), Some(&chosen), &KeptFiles::new());
     assert!(doubt.contains("n2, 2m 30s old; ") && doubt.contains("n3, 2m 30s old (the age is "), "{doubt}");
+}
+
+#[test]
+fn a_replica_s_snapshot_is_kept_if_it_is_older_only_by_its_time() {
+    let stale = DataCopy { position: None, written_at_ms: Some(0), ..snapshot(1) };
+    let running = DataCopy { complete_until_ms: Some(FAILED_AT_S * 1000), ..memory(9) };
+    let revival = revival(&[DataCopy { has_led_to_the_end: true, ..stale.clone() }, running, stale]);
+    let chosen = select(&revival, &shard(), &KeptFiles::new()).chosen.unwrap();
+    assert_eq!((chosen.assurance, misdated(&revival, &chosen)), (Assurance::Newest, vec!["n3".into()]));
 }
 
 #[test]
@@ -403,6 +412,7 @@ fn a_copy_is_unaccounted_for_unless_its_offset_or_its_age_shows_that_the_chosen_
     };
     assert_eq!(doubts(&[replica(9), log(FAILED_AT_S - 5)]), "[]");
     assert_eq!(doubts(&[replica(10), log(FAILED_AT_S)]), r#"["n2", "n3"]"#);
+    assert_eq!(doubts(&[replica(9), DataCopy { dating: Dating::Unwatched, ..log(10) }]), r#"["n3"]"#);
     assert_eq!(doubts(&[log(FAILED_AT_S)]), r#"["n2", "n3"]"#);
     let with_wrong_clocks = DataCopy { source: CopySource::Snapshot, ..with_clocks(60_000, log(10)) };
     assert_eq!(doubts(&[replica(9), with_wrong_clocks]), r#"["n3"]"#);

@@ -6,7 +6,7 @@ use segue_core::PeerName;
 
 use super::{
     copies::{KeptFiles, clock_conflict, hung_with_writes, includes_by_position, newer_kept_files},
-    repairs::{ChosenCopy, CopySource, DataCopy, Revival},
+    repairs::{ChosenCopy, CopySource, DataCopy, Dating, Revival},
 };
 
 /// Explains why a revival needs the operator, with every node's copy.
@@ -45,7 +45,7 @@ fn describe_candidate(revival: &Revival, node: &PeerName, copy: &DataCopy) -> St
             "possibly incomplete, because its sidecar has restarted since it last saw the server".to_owned(),
         );
     }
-    if copy.has_uncertain_age {
+    if copy.dating == Dating::Uncertain {
         remarks
             .push("the age is uncertain, because the host may have rebooted or had its clock set".to_owned());
     }

@@ -166,9 +166,9 @@ pub struct DataCopy {
     pub loaded_by: Option<String>,
     /// It has no write from after this time.
     pub written_at_ms: Option<u64>,
-    /// Whether that time is only an estimate, because the host's clock may have been set since.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub has_uncertain_age: bool,
+    /// How reliable that time is.
+    #[serde(skip_serializing_if = "Dating::is_watched")]
+    pub dating: Dating,
     /// It has its master's writes up to this time, except for the replication lag.
     pub complete_until_ms: Option<u64>,
     /// Whether it has every write that this server has executed.
@@ -233,6 +233,26 @@ pub enum CopySource {
     /// The server is down, and its sidecar can't read its files.
     #[default]
     Unknown,
+}
+
+/// What a sidecar knows of the host's clock at the time of a copy's last write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Dating {
+    /// It has been reading that clock since before then.
+    #[default]
+    Watched,
+    /// It has started since then. The time is right unless the clock was set twice while no sidecar ran.
+    Unwatched,
+    /// The clock may have been set by an unknown amount, or have shown that time twice.
+    Uncertain,
+}
+
+impl Dating {
+    #[must_use]
+    pub fn is_watched(&self) -> bool {
+        *self == Self::Watched
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

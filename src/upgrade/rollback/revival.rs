@@ -220,7 +220,7 @@ impl Transaction {
         if chosen.assurance == Assurance::Complete {
             doubts.extend(copies::unaccounted(revival, &shard, &chosen));
         } else {
-            doubts.extend(copies::outdated_by_file_time(revival, &chosen));
+            doubts.extend(copies::misdated(revival, &chosen));
         }
         if self.may_have_diverged(&shard) {
             doubts.extend(copies::incomparable(revival, &chosen));

@@ -7,6 +7,7 @@ use crate::{
         consent::{Terms, Verdict, tests::upgraded},
         copies::tests::{log, memory, snapshot},
         outages::ServerReport,
+        repairs::Dating,
     },
     steps::{Generation, Outcome},
 };
@@ -139,11 +140,15 @@ fn an_older_copy_with_another_history_is_kept_once_a_master_has_restarted_withou
 }
 
 #[test]
-fn a_copy_is_kept_if_only_the_time_on_the_chosen_files_shows_that_they_include_it() {
-    let older = DataCopy { is_current: false, complete_until_ms: None, ..log(0) };
-    for (newest, is_kept) in [(snapshot(2), true), (memory(2), false)] {
+fn a_copy_is_kept_if_it_is_older_only_by_a_clock_that_no_sidecar_may_have_watched() {
+    for (newest, dating, is_kept) in [
+        (memory(2), Dating::Watched, false),
+        (memory(2), Dating::Unwatched, true),
+        (snapshot(2), Dating::Watched, true),
+    ] {
         let newest = DataCopy { complete_until_ms: Some(60_000), ..newest };
-        let window = Window::with_failed_master(&[older.clone(), snapshot(1), newest]);
+        let older = DataCopy { is_current: false, complete_until_ms: None, dating, ..log(0) };
+        let window = Window::with_failed_master(&[older, snapshot(1), newest]);
         let repairs = window.upgrade.repairs().unwrap();
         assert_eq!(repairs.revivals[0].chosen.as_ref().unwrap().assurance, Assurance::Newest);
         assert_eq!(
