@@ -125,7 +125,7 @@ fn a_snapshot_is_not_proven_to_be_newer_than_the_kept_files_of_an_emptied_replic
 #[test]
 fn an_older_copy_with_another_history_is_kept_once_a_master_has_restarted_without_its_writes() {
     let position = Some(("other".to_owned(), 9));
-    let older = DataCopy { position, written_at_ms: Some(0), seen_at_ms: Some(0), ..snapshot(0) };
+    let older = DataCopy { position, is_current: false, ..log(0) };
     let newest = DataCopy { complete_until_ms: Some(60_000), ..memory(2) };
     for has_restarted in [false, true] {
         let mut window = Window::with_failed_master(&[snapshot(1), older.clone()]);
