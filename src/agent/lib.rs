@@ -145,6 +145,7 @@ pub fn tasks(agent: &Arc<Agent>) -> Vec<(&'static str, BoxFuture<'static, ()>)> 
         "health" => agent.evidence.health.run(),
         "role watch" => evidence::role_watch::run(&agent.node, &agent.mesh),
         "failures" => agent.steps.failures.run(),
+        "clock" => agent.steps.failures.clock_watch.run(&agent.node),
         "standby" => standby::run(&agent.node, &agent.mesh),
         "steps" => agent.steps.run(),
         "absences" => agent.steps.watch_absences(),

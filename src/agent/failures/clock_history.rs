@@ -3,24 +3,55 @@
 
 use std::time::Duration;
 
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use segue_base::atomic_file;
 use segue_upgrade::{rollback::repairs::Dating, steps::Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::node::Node;
+use crate::{PERIOD, node::Node};
 
 const FILE: &str = "clock-history.json";
 /// The largest change of the clock that is ignored.
 const DRIFT_MAX_MS: u32 = 1000;
 /// Number of eras that are remembered.
 const ERAS_MAX: usize = 16;
+/// The longest time between two readings in which the clock counts as watched.
+const GAP_MAX_MS: i64 = 4000;
+
+/// Keeps the history up to date.
+#[derive(Default)]
+pub(crate) struct ClockWatch {
+    history: Mutex<Option<ClockHistory>>,
+}
+
+impl ClockWatch {
+    /// Runs as a task of its own, because a hung server holds up the others for seconds.
+    pub async fn run(&self, node: &Node) {
+        if node.driver.is_none() {
+            return;
+        }
+        loop {
+            drop(self.history(node));
+            node.clock.sleep(PERIOD).await;
+        }
+    }
+
+    /// Returns the history up to this moment. After a freeze, the caller may run before the watch's own task.
+    pub(super) fn history(&self, node: &Node) -> MappedMutexGuard<'_, ClockHistory> {
+        MutexGuard::map(self.history.lock(), |history| {
+            let history = history.get_or_insert_with(|| ClockHistory::open(node));
+            history.update(node);
+            history
+        })
+    }
+}
 
 /// The eras of the host's clock since the first sidecar of this boot, oldest first.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct ClockHistory {
     boot_id: Option<String>,
     eras: Vec<Era>,
-    /// The uptime at this process's first reading.
+    /// The uptime since which this process has read the clock without a gap.
     #[serde(skip)]
     watched_since_ms: Option<i64>,
 }
@@ -45,18 +76,16 @@ pub(super) struct Age {
 
 impl ClockHistory {
     /// Continues the history of this boot, if an earlier sidecar has left one.
-    pub fn open(node: &Node) -> Self {
+    fn open(node: &Node) -> Self {
         let advice = "a rollback can't rely on the ages of the server's present files";
         let stored: Option<Self> = atomic_file::read_json_or_log(&node.config().state.dir.join(FILE), advice);
         let boot_id = node.host.boot_id();
         let of_this_boot = stored.filter(|stored| boot_id.is_some() && stored.boot_id == boot_id);
-        let mut history = of_this_boot.unwrap_or(Self { boot_id, ..Self::default() });
-        history.update(node);
-        history
+        of_this_boot.unwrap_or(Self { boot_id, ..Self::default() })
     }
 
     /// Reads the clocks, and saves the history if an era has begun.
-    pub fn update(&mut self, node: &Node) {
+    fn update(&mut self, node: &Node) {
         if !self.observe(node.clock.uptime(), node.clock.time_of_day()) {
             return;
         }
@@ -71,7 +100,10 @@ impl ClockHistory {
     fn observe(&mut self, uptime: Duration, time_of_day: Timestamp) -> bool {
         let now_ms = milliseconds(uptime);
         let booted_at_ms = time_of_day.0.cast_signed().saturating_sub(now_ms);
-        self.watched_since_ms.get_or_insert(now_ms);
+        let follows_gap = self.eras.last().is_some_and(|present| now_ms - present.until_ms > GAP_MAX_MS);
+        if follows_gap || self.watched_since_ms.is_none() {
+            self.watched_since_ms = Some(now_ms);
+        }
         let mut from_ms = now_ms;
         if let Some(present) = self.eras.last_mut() {
             from_ms = std::mem::replace(&mut present.until_ms, now_ms);
@@ -133,14 +165,18 @@ mod tests {
         Timestamp((BOOTED_AT_MS + ahead_ms).cast_unsigned() + uptime_s * 1000)
     }
 
-    /// Returns the age in seconds of a file at the last of the `readings`, and whether it is certain.
+    /// Returns the age in seconds of a file at the last of the `readings`, and whether the history determines that.
     fn age_s(readings: &[Moment], written: Moment) -> (u64, bool) {
+        let age = age(readings, written);
+        (age.estimate.as_secs(), age.dating != Dating::Uncertain)
+    }
+
+    fn age(readings: &[Moment], written: Moment) -> Age {
         let mut history = ClockHistory::default();
         for reading in readings {
             history.observe(Duration::from_secs(reading.0), shown(*reading));
         }
-        let age = history.age_of(shown(written), Duration::from_secs(readings.last().unwrap().0));
-        (age.estimate.as_secs(), age.dating == Dating::Watched)
+        history.age_of(shown(written), Duration::from_secs(readings.last().unwrap().0))
     }
 
     #[test]
@@ -181,6 +217,16 @@ mod tests {
     }
 
     #[test]
+    fn a_time_from_before_the_end_of_a_freeze_is_unwatched() {
+        let gap_max_s = GAP_MAX_MS.cast_unsigned() / 1000;
+        for (gap_s, dating) in [(gap_max_s, Dating::Watched), (gap_max_s + 1, Dating::Unwatched)] {
+            let readings = Vec::from_iter((10..=100).chain(100 + gap_s..120).map(|at_s| (at_s, 0)));
+            assert_eq!(age(&readings, (102, -60_000)).dating, dating, "written while the clock was behind");
+            assert_eq!(age(&readings, (110, 0)).dating, Dating::Watched);
+        }
+    }
+
+    #[test]
     fn only_a_change_beyond_the_drift_begins_an_era() {
         let mut history = ClockHistory::default();
         let drift_ms = i64::from(DRIFT_MAX_MS);
@@ -209,6 +255,7 @@ mod tests {
             let written = *written.get(&moments);
             let true_age_s = moments.last().unwrap().0 - written.0;
             let (estimate_s, is_certain) = age_s(&moments, written);
+            prop_assert_ne!(age(&moments, written).dating, Dating::Unwatched);
             prop_assert!(estimate_s <= true_age_s && (!is_certain || estimate_s == true_age_s));
         }
     }

@@ -18,7 +18,7 @@ use segue_upgrade::{
     steps::{Generation, Timestamp},
 };
 
-use super::{Round, clock_history::Age, files};
+use super::{Round, files};
 use crate::node::{EMPTY_OFFSET_MAX, change::data_plan, is_release};
 
 impl Round<'_> {
@@ -110,9 +110,10 @@ impl Round<'_> {
             Some(Duration::ZERO) => (Some(self.mesh.now().0), Dating::Watched),
             // The server measures that by the time of day.
             Some(unlinked_for) => {
-                let now = SystemTime::UNIX_EPOCH + Duration::from_millis(self.node.clock.time_of_day().0);
-                let age = self.age_of(now.checked_sub(unlinked_for)?);
-                (Some(self.ms_before(age.estimate)), age.dating)
+                let unlinked_ms = unlinked_for.as_millis().try_into().ok()?;
+                let unlinked_at = Timestamp(self.node.clock.time_of_day().0.checked_sub(unlinked_ms)?);
+                let (unlinked_at_ms, dating) = self.date(unlinked_at);
+                (Some(unlinked_at_ms), dating)
             }
             // It has only what it loaded at its start.
             None => {
@@ -156,21 +157,21 @@ impl Round<'_> {
             }
             Ok(StoredData::ReplacedLog { .. }) => DataCopy { source: CopySource::Log, ..base },
             Ok(StoredData::Log { appended_at, bytes, has_later_snapshot, .. }) => {
-                let age = self.age_of(appended_at);
-                let written_at_ms = Some(self.ms_before(age.estimate));
+                let (appended_at_ms, dating) = self.date(timestamp(appended_at));
+                let written_at_ms = Some(appended_at_ms);
                 let complete_until_ms = if known.has_current_log {
                     in_sync_at_ms
                 } else {
-                    complete_until_ms(in_sync_at_ms, written_at_ms, age.dating)
+                    complete_until_ms(in_sync_at_ms, written_at_ms, dating)
                 };
                 let is_current = known.has_current_log;
                 // The server may have turned its log off, and then saved a snapshot that looks earlier.
-                let may_hide_snapshot = !is_current && self.clock_history.has_been_set_back();
+                let may_hide_snapshot = !is_current && self.failures.clock_watch.history(self.node).has_been_set_back();
                 let logging = last_status.filter(|_| is_current);
                 DataCopy {
                     source: CopySource::Log,
                     written_at_ms,
-                    dating: age.dating,
+                    dating,
                     complete_until_ms,
                     is_current,
                     has_later_snapshot: has_later_snapshot || may_hide_snapshot,
@@ -184,15 +185,14 @@ impl Round<'_> {
                 }
             }
             Ok(StoredData::Snapshot { saved_at, position }) => {
-                let age = self.age_of(saved_at);
-                let saved_at_ms = self.ms_before(age.estimate);
+                let (saved_at_ms, dating) = self.date(timestamp(saved_at));
                 DataCopy {
                     source: CopySource::Snapshot,
                     last_write: position.clone().map(|(history, offset)| LastWrite { history, offset }),
                     position,
                     written_at_ms: Some(saved_at_ms),
-                    dating: age.dating,
-                    complete_until_ms: complete_until_ms(in_sync_at_ms, Some(saved_at_ms), age.dating),
+                    dating,
+                    complete_until_ms: complete_until_ms(in_sync_at_ms, Some(saved_at_ms), dating),
                     unsaved_changes: unsaved_changes(&known, saved_at_ms, seen_at_ms),
                     ..base
                 }
@@ -222,9 +222,10 @@ impl Round<'_> {
         })
     }
 
-    fn age_of(&self, time: SystemTime) -> Age {
-        let time = Timestamp(0).after(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
-        self.clock_history.age_of(time, self.node.clock.uptime())
+    /// Converts a time that the host's clock has shown to the upgrade's clock.
+    fn date(&self, time: Timestamp) -> (u64, Dating) {
+        let age = self.failures.clock_watch.history(self.node).age_of(time, self.node.clock.uptime());
+        (self.ms_before(age.estimate), age.dating)
     }
 
     /// Converts one of the host's uptimes to the upgrade's clock.
@@ -235,6 +236,10 @@ impl Round<'_> {
     fn ms_before(&self, age: Duration) -> u64 {
         self.mesh.now().0.saturating_sub(age.as_millis().try_into().unwrap_or(u64::MAX))
     }
+}
+
+fn timestamp(time: SystemTime) -> Timestamp {
+    Timestamp(0).after(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
 }
 
 /// Returns [`DataCopy::complete_until_ms`] for a copy that may lack what its server has received after `written_at_ms`.

@@ -31,7 +31,7 @@ use segue_upgrade::{
     transaction::{Phase, Transaction},
 };
 
-use clock_history::ClockHistory;
+use clock_history::ClockWatch;
 use diverged::CopyKeeper;
 
 use crate::{
@@ -60,6 +60,7 @@ pub(crate) struct Failures {
     pub step: tokio::sync::Mutex<()>,
     /// Set from the moment at which a step begins to stop the server until that step ends.
     pub is_stopping: AtomicBool,
+    pub clock_watch: ClockWatch,
 }
 
 /// One round of the task, with the transaction as it was when the round began.
@@ -70,7 +71,6 @@ struct Round<'a> {
     driver: &'a dyn Store,
     upkeep: &'a dyn Upkeep,
     transaction: &'a Transaction,
-    clock_history: &'a ClockHistory,
 }
 
 impl Failures {
@@ -80,6 +80,7 @@ impl Failures {
             mesh: mesh.clone(),
             step: tokio::sync::Mutex::default(),
             is_stopping: AtomicBool::new(false),
+            clock_watch: ClockWatch::default(),
         }
     }
 
@@ -90,9 +91,7 @@ impl Failures {
         let mut states = mesh.states();
         let mut takeover_at = None;
         let mut lacks_clocks_since = None;
-        let mut clock_history = ClockHistory::open(node);
         while mesh.next_round(&mut states).await {
-            clock_history.update(node);
             if let Some(latest) = mesh.state().transaction.as_ref().filter(|_| mesh.is_current()) {
                 keeper.round(latest).await;
             }
@@ -105,8 +104,7 @@ impl Failures {
                 node.sightings.lock().unreported_restart = None;
                 continue;
             };
-            let clock_history = &clock_history;
-            let round = Round { failures: self, node, mesh, driver, upkeep, transaction, clock_history };
+            let round = Round { failures: self, node, mesh, driver, upkeep, transaction };
             round.report_served_history().await;
             report_restart(node, mesh, transaction).await;
             round.report_withheld_syncs().await;

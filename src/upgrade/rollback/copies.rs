@@ -150,8 +150,8 @@ pub(super) fn misdated(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerName> 
     revival.copies.iter().filter(is_misdated).map(|(node, _)| node.clone()).collect()
 }
 
-/// Returns whether a clock that was wrong while no sidecar ran could make `other` look older than `copy`. One that was behind
-/// dates `other` to before its sidecar's start. One that was ahead leaves no such sign on the files of `copy`.
+/// Returns whether a clock that was wrong while no sidecar watched could make `other` look older than `copy`. One that was behind
+/// dates `other` to before the end of that gap. One that was ahead leaves no such sign on the files of `copy`.
 fn may_be_misdated(copy: &DataCopy, other: &DataCopy) -> bool {
     let is_dated_by_files = copy.source != CopySource::Memory && !copy.is_current;
     includes_by_position(copy, other).is_none() && (is_dated_by_files || !other.dating.is_watched())

@@ -239,10 +239,10 @@ pub enum CopySource {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Dating {
-    /// It has been reading that clock since before then.
+    /// It has been reading that clock without a gap since before then.
     #[default]
     Watched,
-    /// It has started since then. The time is right unless the clock was set twice while no sidecar ran.
+    /// It has started or been frozen since then. The time is right unless the clock was set twice in that gap.
     Unwatched,
     /// The clock may have been set by an unknown amount, or have shown that time twice.
     Uncertain,
