@@ -227,9 +227,12 @@ pub enum StoredData {
     ReplacedLog {
         part: String,
     },
-    /// `position` is the replication ID and the offset, if the snapshot records them.
     Snapshot {
+        /// When its save began. After a full sync, that is on the clock of the master that has sent it.
         saved_at: SystemTime,
+        /// When the file was completed on this host, by a save, a sync or a conversion.
+        modified_at: SystemTime,
+        /// The replication ID and the offset, if the snapshot records them.
         position: Option<(String, u64)>,
     },
 }

@@ -109,6 +109,7 @@ impl FailureControl for Handle {
             },
             _ => StoredData::Snapshot {
                 saved_at: at,
+                modified_at: at,
                 position: Some((crate::server::label(server.saved.1), data.offset)),
             },
         })

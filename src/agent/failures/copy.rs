@@ -21,6 +21,9 @@ use segue_upgrade::{
 use super::{Round, files};
 use crate::node::{EMPTY_OFFSET_MAX, change::data_plan, is_release};
 
+/// How much later than the time in its header a snapshot's file may have been completed, and still confirm that time.
+const SAVE_TIME_MAX: Duration = Duration::from_secs(1);
+
 impl Round<'_> {
     /// Returns `None` while it isn't known whether the data is in the server or only in its files.
     pub(super) async fn describe_copy(&self, revival: &Revival) -> Option<DataCopy> {
@@ -184,8 +187,9 @@ impl Round<'_> {
                     ..base
                 }
             }
-            Ok(StoredData::Snapshot { saved_at, position }) => {
+            Ok(StoredData::Snapshot { saved_at, modified_at, position }) => {
                 let (saved_at_ms, dating) = self.date(timestamp(saved_at));
+                let dating = dating.max(dating_of_header(saved_at, modified_at));
                 DataCopy {
                     source: CopySource::Snapshot,
                     last_write: position.clone().map(|(history, offset)| LastWrite { history, offset }),
@@ -242,6 +246,13 @@ fn timestamp(time: SystemTime) -> Timestamp {
     Timestamp(0).after(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
 }
 
+/// A snapshot that was completed long after the time in its header may have come from a master whose clock was behind. A slow
+/// save and a conversion look the same, so its modification time can't be used instead.
+fn dating_of_header(saved_at: SystemTime, modified_at: SystemTime) -> Dating {
+    let delay = modified_at.duration_since(saved_at).unwrap_or_default();
+    if delay > SAVE_TIME_MAX { Dating::Unwatched } else { Dating::Watched }
+}
+
 /// Returns [`DataCopy::complete_until_ms`] for a copy that may lack what its server has received after `written_at_ms`.
 fn complete_until_ms(in_sync_at_ms: Option<u64>, written_at_ms: Option<u64>, dating: Dating) -> Option<u64> {
     in_sync_at_ms.min(written_at_ms).filter(|_| dating != Dating::Uncertain)
@@ -258,4 +269,17 @@ fn unsaved_changes(known: &LastKnown, saved_at_ms: u64, seen_at_ms: Option<u64>)
     // A snapshot records its time in whole seconds.
     let is_older = seen_at_ms.is_some_and(|seen_at_ms| saved_at_ms.saturating_add(1000) < seen_at_ms);
     if is_older { known.unsaved_changes } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_in_a_snapshot_s_header_counts_as_watched_only_if_its_file_confirms_it() {
+        let saved_at = SystemTime::UNIX_EPOCH + Duration::from_hours(1);
+        let delays = [Duration::ZERO, SAVE_TIME_MAX, SAVE_TIME_MAX + Duration::from_millis(1)];
+        let datings = delays.map(|delay| dating_of_header(saved_at, saved_at + delay));
+        assert_eq!(datings, [Dating::Watched, Dating::Watched, Dating::Unwatched]);
+    }
 }

@@ -139,13 +139,8 @@ pub(super) fn incomparable(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerNa
 
 /// Returns the nodes whose copies are kept because they [may only look older](may_be_misdated) than the chosen one.
 pub(super) fn misdated(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerName> {
-    // A snapshot from a full sync records its time by the clock of the master that has sent it.
-    let may_have_foreign_time = |copy: &DataCopy| {
-        let is_of_replica = copy.source == CopySource::Snapshot && !copy.has_led_to_the_end;
-        is_of_replica && includes_by_position(&chosen.copy, copy).is_none()
-    };
     let is_misdated = |(node, copy): &(&PeerName, &DataCopy)| {
-        **node != chosen.node && (may_be_misdated(&chosen.copy, copy) || may_have_foreign_time(copy))
+        **node != chosen.node && may_be_misdated(&chosen.copy, copy)
     };
     revival.copies.iter().filter(is_misdated).map(|(node, _)| node.clone()).collect()
 }

@@ -247,12 +247,21 @@ fn an_uncertain_age_proves_nothing() {
 }
 
 #[test]
-fn a_replica_s_snapshot_is_kept_if_it_is_older_only_by_its_time() {
+fn a_snapshot_with_an_unwatched_time_is_kept_whichever_copy_is_chosen() {
     let stale = DataCopy { position: None, written_at_ms: Some(0), ..snapshot(1) };
+    let received = DataCopy { dating: Dating::Unwatched, ..stale.clone() };
     let running = DataCopy { complete_until_ms: Some(FAILED_AT_S * 1000), ..memory(9) };
-    let revival = revival(&[DataCopy { has_led_to_the_end: true, ..stale.clone() }, running, stale]);
-    let chosen = select(&revival, &shard(), &KeptFiles::new()).chosen.unwrap();
-    assert_eq!((chosen.assurance, misdated(&revival, &chosen)), (Assurance::Newest, vec!["n3".into()]));
+    let choose = |revival: &Revival| select(revival, &shard(), &KeptFiles::new()).chosen.unwrap();
+
+    let beside_replica = revival(&[received.clone(), running, stale.clone()]);
+    let chosen = choose(&beside_replica);
+    assert_eq!(chosen.assurance, Assurance::Newest);
+    assert_eq!(misdated(&beside_replica, &chosen), ["n1".into()]);
+
+    let beside_log = revival(&[log(FAILED_AT_S), stale, received]);
+    let chosen = choose(&beside_log);
+    assert_eq!(chosen.assurance, Assurance::Complete);
+    assert_eq!(unaccounted(&beside_log, &shard(), &chosen), ["n3".into()]);
 }
 
 #[test]

@@ -235,14 +235,14 @@ pub enum CopySource {
     Unknown,
 }
 
-/// What a sidecar knows of the host's clock at the time of a copy's last write.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// What a sidecar knows of the clock that has dated a copy's last write, ordered from the best to the worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Dating {
     /// It has been reading that clock without a gap since before then.
     #[default]
     Watched,
-    /// It has started or been frozen since then. The time is right unless the clock was set twice in that gap.
+    /// It has started or been frozen since then, or the clock may be another host's. The time is probably right.
     Unwatched,
     /// The clock may have been set by an unknown amount, or have shown that time twice.
     Uncertain,

@@ -133,7 +133,11 @@ impl DataFiles {
         if !snapshot.try_exists().with_context(|| format!("cannot read {}", dir.display()))? {
             return Ok(StoredData::Nothing);
         }
-        Ok(StoredData::Snapshot { saved_at: saved_at(&snapshot)?, position: header::position(&snapshot) })
+        Ok(StoredData::Snapshot {
+            saved_at: saved_at(&snapshot)?,
+            modified_at: fs::metadata(&snapshot)?.modified()?,
+            position: header::position(&snapshot),
+        })
     }
 
     /// Returns whether the append-only files have the newest data, although `appendonly` may have changed since it was recorded.
@@ -394,6 +398,19 @@ mod tests {
             snapshot.as_file().set_modified(at(modified_ms)).unwrap();
             assert_eq!(saved_at(snapshot.path()).unwrap(), at(saved_ms));
         }
+    }
+
+    #[test]
+    fn a_received_snapshot_has_both_its_sender_s_time_and_its_own() {
+        let at = |ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms);
+        let dir = tempfile::tempdir().unwrap();
+        let snapshot = dir.path().join("dump.rdb");
+        fs::write(&snapshot, b"REDIS0009\xfa\x05ctime\xc2\x07\0\0\0").unwrap();
+        fs::File::open(snapshot).unwrap().set_modified(at(60_000)).unwrap();
+        assert_eq!(
+            DataFiles::of(&Settings::new()).examine(dir.path(), &LastLog::default()).unwrap(),
+            StoredData::Snapshot { saved_at: at(7999), modified_at: at(60_000), position: None }
+        );
     }
 
     #[test]
