@@ -31,13 +31,13 @@ impl ClockWatch {
             return;
         }
         loop {
-            drop(self.history(node));
+            drop(self.updated_history(node));
             node.clock.sleep(PERIOD).await;
         }
     }
 
     /// Returns the history up to this moment. After a freeze, the caller may run before the watch's own task.
-    pub(super) fn history(&self, node: &Node) -> MappedMutexGuard<'_, ClockHistory> {
+    pub(super) fn updated_history(&self, node: &Node) -> MappedMutexGuard<'_, ClockHistory> {
         MutexGuard::map(self.history.lock(), |history| {
             let history = history.get_or_insert_with(|| ClockHistory::open(node));
             history.update(node);

@@ -169,7 +169,8 @@ impl Round<'_> {
                 };
                 let is_current = known.has_current_log;
                 // The server may have turned its log off, and then saved a snapshot that looks earlier.
-                let may_hide_snapshot = !is_current && self.failures.clock_watch.history(self.node).has_been_set_back();
+                let may_hide_snapshot =
+                    !is_current && self.failures.clock_watch.updated_history(self.node).has_been_set_back();
                 let logging = last_status.filter(|_| is_current);
                 DataCopy {
                     source: CopySource::Log,
@@ -228,7 +229,7 @@ impl Round<'_> {
 
     /// Converts a time that the host's clock has shown to the upgrade's clock.
     fn date(&self, time: Timestamp) -> (u64, Dating) {
-        let age = self.failures.clock_watch.history(self.node).age_of(time, self.node.clock.uptime());
+        let age = self.failures.clock_watch.updated_history(self.node).age_of(time, self.node.clock.uptime());
         (self.ms_before(age.estimate), age.dating)
     }
 

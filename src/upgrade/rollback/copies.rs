@@ -139,9 +139,8 @@ pub(super) fn incomparable(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerNa
 
 /// Returns the nodes whose copies are kept because they [may only look older](may_be_misdated) than the chosen one.
 pub(super) fn misdated(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerName> {
-    let is_misdated = |(node, copy): &(&PeerName, &DataCopy)| {
-        **node != chosen.node && may_be_misdated(&chosen.copy, copy)
-    };
+    let is_misdated =
+        |(node, copy): &(&PeerName, &DataCopy)| **node != chosen.node && may_be_misdated(&chosen.copy, copy);
     revival.copies.iter().filter(is_misdated).map(|(node, _)| node.clone()).collect()
 }
 
