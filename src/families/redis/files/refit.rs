@@ -112,7 +112,7 @@ impl Refit<'_> {
             match self.plan_log()?.conversions.pop() {
                 None => return self.convert_or_drop_snapshot().map(drop),
                 Some(conversion) if conversion.only_unwraps => {
-                    self.convert_log(&conversion)
+                    self.rewrite_log(&conversion, &self.parts_in_place(), original.is_some())
                         .context("it would drop the transactions in its append-only files")?;
                     return self.convert_or_drop_snapshot().map(drop);
                 }
