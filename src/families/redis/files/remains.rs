@@ -217,7 +217,8 @@ impl DataFiles {
             .filter(|entry| self.has_log(&entry.path()))
             .filter_map(|entry| Some((entry.metadata().ok()?.modified().ok()?, entry.path())));
         let (kept_at, latest) = kept.max()?;
-        (kept_at >= appended_at).then_some(latest)
+        // The replacement gets the time of the original, which is later than that of the directory after a set-back of the clock.
+        (kept_at >= appended_at || self.appended_at(&latest) == appended_at).then_some(latest)
     }
 }
 
@@ -439,6 +440,19 @@ mod tests {
         let log = fs::File::open(dir.join("appendonly.aof")).unwrap();
         log.set_modified(SystemTime::now() + Duration::from_secs(1)).unwrap();
         assert_eq!(replaced(), None);
+    }
+
+    #[test]
+    fn a_replaced_log_is_found_although_the_clock_was_set_back_after_its_last_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, files) = (dir.path(), DataFiles::of(&Settings::new()));
+        fs::write(dir.join("appendonly.aof"), "log").unwrap();
+        fs::write(dir.join("dump.rdb"), "snapshot").unwrap();
+        let log = fs::File::open(dir.join("appendonly.aof")).unwrap();
+        log.set_modified(SystemTime::now() + Duration::from_hours(1)).unwrap();
+        let kept = files.keep(dir, KeepScope::All).unwrap().unwrap();
+        files.rebuild_log(dir).unwrap();
+        assert_eq!(files.keep(dir, KeepScope::ReplacedLog).unwrap(), Some(kept));
     }
 
     #[test]
