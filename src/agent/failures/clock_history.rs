@@ -165,10 +165,16 @@ mod tests {
         Timestamp((BOOTED_AT_MS + ahead_ms).cast_unsigned() + uptime_s * 1000)
     }
 
-    /// Returns the age in seconds of a file at the last of the `readings`, and whether the history determines that.
+    /// Returns the age in seconds of a file at the last of the `readings`, and whether it is certain. Between two readings of the
+    /// same clock, there is one every second.
     fn age_s(readings: &[Moment], written: Moment) -> (u64, bool) {
-        let age = age(readings, written);
-        (age.estimate.as_secs(), age.dating != Dating::Uncertain)
+        let mut all = vec![readings[0]];
+        for [earlier, later] in readings.array_windows() {
+            let from_s = if earlier.1 == later.1 { earlier.0 + 1 } else { later.0 };
+            all.extend((from_s..=later.0).map(|at_s| (at_s, later.1)));
+        }
+        let age = age(&all, written);
+        (age.estimate.as_secs(), age.dating == Dating::Watched)
     }
 
     fn age(readings: &[Moment], written: Moment) -> Age {
@@ -255,7 +261,6 @@ mod tests {
             let written = *written.get(&moments);
             let true_age_s = moments.last().unwrap().0 - written.0;
             let (estimate_s, is_certain) = age_s(&moments, written);
-            prop_assert_ne!(age(&moments, written).dating, Dating::Unwatched);
             prop_assert!(estimate_s <= true_age_s && (!is_certain || estimate_s == true_age_s));
         }
     }

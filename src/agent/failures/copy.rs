@@ -21,8 +21,8 @@ use segue_upgrade::{
 use super::{Round, files};
 use crate::node::{EMPTY_OFFSET_MAX, change::data_plan, is_release};
 
-/// How much later than the time in its header a snapshot's file may have been completed, and still confirm that time.
-const SAVE_TIME_MAX: Duration = Duration::from_secs(1);
+/// How far a snapshot's modification time may be from the time in its header, and still confirm that.
+const HEADER_DEVIATION_MAX: Duration = Duration::from_secs(1);
 
 impl Round<'_> {
     /// Returns `None` while it isn't known whether the data is in the server or only in its files.
@@ -121,7 +121,9 @@ impl Round<'_> {
             // It has only what it loaded at its start.
             None => {
                 let files = self.copy_in_files().await;
-                (files.written_at_ms, files.dating)
+                // Its time then limits what it is known to have, and a clock that was ahead leaves no sign on that.
+                let best = if known.has_current_log { Dating::Watched } else { Dating::Unwatched };
+                (files.written_at_ms, files.dating.max(best))
             }
         };
         let in_sync_at_ms = self.node.sightings.lock().in_sync_at().map(|at| self.agreed_ms(at));
@@ -247,11 +249,11 @@ fn timestamp(time: SystemTime) -> Timestamp {
     Timestamp(0).after(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
 }
 
-/// A snapshot that was completed long after the time in its header may have come from a master whose clock was behind. A slow
-/// save and a conversion look the same, so its modification time can't be used instead.
+/// A snapshot whose two times differ may have come from a master with a wrong clock. A slow save and a conversion look the same, so
+/// its modification time can't be used instead.
 fn dating_of_header(saved_at: SystemTime, modified_at: SystemTime) -> Dating {
-    let delay = modified_at.duration_since(saved_at).unwrap_or_default();
-    if delay > SAVE_TIME_MAX { Dating::Unwatched } else { Dating::Watched }
+    let deviation = modified_at.duration_since(saved_at).unwrap_or_else(|earlier| earlier.duration());
+    if deviation > HEADER_DEVIATION_MAX { Dating::Unwatched } else { Dating::Watched }
 }
 
 /// Returns [`DataCopy::complete_until_ms`] for a copy that may lack what its server has received after `written_at_ms`.
@@ -279,8 +281,10 @@ mod tests {
     #[test]
     fn the_time_in_a_snapshot_s_header_counts_as_watched_only_if_its_file_confirms_it() {
         let saved_at = SystemTime::UNIX_EPOCH + Duration::from_hours(1);
-        let delays = [Duration::ZERO, SAVE_TIME_MAX, SAVE_TIME_MAX + Duration::from_millis(1)];
-        let datings = delays.map(|delay| dating_of_header(saved_at, saved_at + delay));
-        assert_eq!(datings, [Dating::Watched, Dating::Watched, Dating::Unwatched]);
+        let beyond = HEADER_DEVIATION_MAX + Duration::from_millis(1);
+        for (deviation, dating) in [(HEADER_DEVIATION_MAX, Dating::Watched), (beyond, Dating::Unwatched)] {
+            assert_eq!(dating_of_header(saved_at, saved_at + deviation), dating);
+            assert_eq!(dating_of_header(saved_at, saved_at - deviation), dating);
+        }
     }
 }

@@ -147,7 +147,8 @@ pub(super) fn misdated(revival: &Revival, chosen: &ChosenCopy) -> Vec<PeerName> 
 /// Returns whether a clock that was wrong while no sidecar watched could make `other` look older than `copy`. One that was behind
 /// dates `other` to before the end of that gap. One that was ahead leaves no such sign on the files of `copy`.
 fn may_be_misdated(copy: &DataCopy, other: &DataCopy) -> bool {
-    let is_dated_by_files = copy.source != CopySource::Memory && !copy.is_current;
+    let is_dated_by_link = copy.source == CopySource::Memory && copy.dating.is_watched();
+    let is_dated_by_files = !is_dated_by_link && !copy.is_current;
     includes_by_position(copy, other).is_none() && (is_dated_by_files || !other.dating.is_watched())
 }
 

@@ -145,6 +145,7 @@ fn a_copy_is_kept_if_it_is_older_only_by_a_clock_that_no_sidecar_may_have_watche
         (memory(2), Dating::Watched, false),
         (memory(2), Dating::Unwatched, true),
         (snapshot(2), Dating::Watched, true),
+        (DataCopy { dating: Dating::Unwatched, ..memory(2) }, Dating::Watched, true),
     ] {
         let newest = DataCopy { complete_until_ms: Some(60_000), ..newest };
         let older = DataCopy { is_current: false, complete_until_ms: None, dating, ..log(0) };
