@@ -20,20 +20,29 @@ struct Kind {
     count: u64,
     /// The first few affected keys, or descriptions for content that has no key.
     names: Vec<String>,
+    /// Whether there are further ones. The count doesn't show that, because a key may be affected several times.
+    has_more: bool,
 }
 
 impl LossSummary {
     pub(super) fn add(&mut self, loss: &Loss) {
-        let kind = self.0.entry(loss.kind).or_insert(Kind { grade: loss.grade, count: 0, names: Vec::new() });
+        let unseen = Kind { grade: loss.grade, count: 0, names: Vec::new(), has_more: false };
+        let kind = self.0.entry(loss.kind).or_insert(unseen);
         kind.count = kind.count.saturating_add(1);
+        if kind.has_more {
+            return;
+        }
+        let name = match loss.key_text() {
+            Some(key) => format!("\"{key}\" in database {}", loss.db),
+            None => loss.what.clone(),
+        };
+        if kind.names.contains(&name) {
+            return;
+        }
         if kind.names.len() < LISTED_MAX {
-            let name = match loss.key_text() {
-                Some(key) => format!("\"{key}\" in database {}", loss.db),
-                None => loss.what.clone(),
-            };
-            if !kind.names.contains(&name) {
-                kind.names.push(name);
-            }
+            kind.names.push(name);
+        } else {
+            kind.has_more = true;
         }
     }
 
@@ -48,7 +57,7 @@ impl LossSummary {
     }
 
     pub fn to_json(&self) -> Value {
-        let kinds = self.0.iter().map(|(kind, Kind { grade, count, names })| {
+        let kinds = self.0.iter().map(|(kind, Kind { grade, count, names, .. })| {
             json!({ "kind": kind, "grade": grade.label(), "count": count, "names": names[..names.len().min(NAMED_MAX)] })
         });
         kinds.collect()
@@ -58,7 +67,7 @@ impl LossSummary {
 impl Kind {
     fn list(&self, count_max: usize) -> String {
         let names = &self.names[..self.names.len().min(count_max)];
-        names.join(", ") + if self.count > names.len() as u64 { ", …" } else { "" }
+        names.join(", ") + if self.has_more || self.names.len() > count_max { ", …" } else { "" }
     }
 }
 
@@ -91,6 +100,13 @@ mod tests {
         (0..=LISTED_MAX).for_each(|key| summary.add(&loss("array", Some(&key.to_string()))));
         let listed: Vec<_> = summary.of_data().collect();
         assert!(matches!(&*listed, [only] if only.ends_with("\"19\" in database 1, …")), "{listed:?}");
+    }
+
+    #[test]
+    fn a_key_that_is_affected_twice_does_not_suggest_another() {
+        let mut summary = LossSummary::default();
+        (0..2).for_each(|_| summary.add(&loss("hash-field-ttl", Some("a"))));
+        assert_eq!(Vec::from_iter(summary.of_data()), ["2 × hash-field-ttl: \"a\" in database 1"]);
     }
 
     #[test]
