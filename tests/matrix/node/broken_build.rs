@@ -1,4 +1,4 @@
-//! Tests the rollback of servers that still run, although their binary no longer starts.
+//! Tests the rollback of servers whose binary no longer starts.
 
 use super::*;
 
@@ -38,4 +38,26 @@ fn a_rollback_needs_no_new_binary_that_answers() -> Result<()> {
 #[test]
 fn a_rollback_needs_no_new_binary_at_all() -> Result<()> {
     assert_rolls_back("redis-7.0", |binary| fs::remove_file(binary))
+}
+
+#[test]
+fn content_that_only_the_broken_binary_could_load_is_omitted_with_consent() -> Result<()> {
+    let mut site = site(&["redis-6.2", "redis-8.0"], 1, "appendonly yes\n")?;
+    site.start("redis-6.2", &[])?;
+    site.init(&[], "")?;
+    site.upgrade("start --to redis-8.0")?;
+    let server = &site.nodes[0];
+    let library = "#!lua name=counters\nredis.register_function('one', function() return 1 end)";
+    redis::cmd("FUNCTION").arg("LOAD").arg(library).exec(&mut server.connect()?)?;
+    server.ask::<()>("SET kept 1")?;
+    server.crash()?;
+    fs::write(site.root().join(Store::want("redis-8.0")?.name()).join("server"), "#!/bin/sh\nexit 1\n")?;
+
+    let parts = ["--accept-losses omits that", "exited while it started; it has logged nothing"];
+    assert_fails_with(site.segue(0, "upgrade rollback --wait --timeout 3m"), &parts)?;
+    let said = site.upgrade("rollback --accept-losses")?;
+    ensure!(said.contains("Data was lost") && said.contains("kept-by-rollback-1"), "{said}");
+    assert_all_run(&site, "redis-6.2")?;
+    assert_eq!(server.ask::<u8>("GET kept")?, 1);
+    Ok(())
 }

@@ -179,6 +179,7 @@ impl Node<'_> {
     pub(super) async fn start_as(&self, mut record: Record, build: &Build) -> Result<()> {
         let server = record.server()?;
         let may_use_snapshot = self.may_start_from_snapshot(&record);
+        let earlier_bytes = server.log_bytes();
         let mut launch = None;
         if !server.service.is_listening() {
             if !record.is_of_cluster {
@@ -205,8 +206,9 @@ impl Node<'_> {
         loop {
             match launch.as_ref().map(Launch::state).transpose()? {
                 Some(LaunchState::Exited) => {
-                    let log = server.log_tail(&launch.map(Launch::abandon).unwrap_or_default());
-                    // If another command of the unit has failed, the log is still that of the previous process.
+                    let log = server
+                        .log_tail_since(earlier_bytes, &launch.map(Launch::abandon).unwrap_or_default());
+                    // Another command of the unit may have failed.
                     let unit = server.service.unit.as_ref();
                     let hint =
                         unit.map(|unit| format!("; if that shows no cause, see journalctl -u {}", unit.0));
@@ -327,6 +329,7 @@ pub async fn stop_sentinel(sentinel: &Server, build: &Build, reporter: &Reporter
 }
 
 pub async fn start_sentinel(sentinel: &Server, build: &Build, reporter: &Reporter) -> Result<()> {
+    let earlier_bytes = sentinel.log_bytes();
     let launch = sentinel.service.launch(
         &build.program,
         &[&sentinel.config, Path::new("--sentinel")],
@@ -341,7 +344,7 @@ pub async fn start_sentinel(sentinel: &Server, build: &Build, reporter: &Reporte
             _ => bail!(
                 "the Sentinel of {} does not start{}",
                 build.name(),
-                sentinel.log_tail(&launch.abandon())
+                sentinel.log_tail_since(earlier_bytes, &launch.abandon())
             ),
         }
     }

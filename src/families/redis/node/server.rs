@@ -273,8 +273,20 @@ impl Server {
     /// Returns the last lines of the server's log, formatted as a suffix for an error message. `elsewhere` is additional output
     /// to include.
     pub fn log_tail(&self, elsewhere: &str) -> String {
+        self.log_tail_since(0, elsewhere)
+    }
+
+    /// Returns where the lines of its next process will begin. Only a `logfile` is sure to be appended to.
+    pub fn log_bytes(&self) -> u64 {
+        self.log.as_ref().and_then(|file| file.metadata().ok()).map_or(0, |log| log.len())
+    }
+
+    /// Like [`Self::log_tail`], without the first `earlier_bytes`.
+    pub fn log_tail_since(&self, earlier_bytes: u64, elsewhere: &str) -> String {
         let file = self.log.as_deref().or(self.service.output());
-        let logged = file.and_then(|file| self.service.account.run(|| Ok(log_tail(file))).ok()?);
+        let text =
+            file.and_then(|file| self.service.account.run(|| Ok(log_since(file, earlier_bytes))).ok()?);
+        let logged = text.as_deref().map(last_log_lines);
         let parts: Vec<_> =
             logged.as_deref().into_iter().chain([elsewhere]).filter(|part| !part.is_empty()).collect();
         if parts.is_empty() {
