@@ -291,27 +291,35 @@ pub fn form_shards(mut servers: Vec<(Connection, SocketAddr, u16)>, masters: usi
         command!("CLUSTER", "REPLICATE", master).exec(replica)?;
     }
     await_views(&mut servers, |nodes| nodes.matches("slave").count() == ids.len() - masters)?;
-    for (server, address, _) in &mut servers {
-        let served = wait_for(SYNC_TIME_MAX, || {
-            let info = command!("CLUSTER", "INFO").query::<String>(server);
-            Ok(info.is_ok_and(|info| info.contains("cluster_state:ok")).then_some(()))
-        })?;
-        served.with_context(|| format!("{address} does not serve all slots"))?;
-    }
-    Ok(())
+    await_all(&mut servers, |server| {
+        let info = command!("CLUSTER", "INFO").query::<String>(server);
+        let serves = info.is_ok_and(|info| info.contains("cluster_state:ok"));
+        Ok((!serves).then(|| "does not serve all slots".to_owned()))
+    })
 }
 
 /// Waits until gossip has propagated, so that every server's `CLUSTER NODES` output satisfies `is_new`.
 fn await_views(servers: &mut [(Connection, SocketAddr, u16)], is_new: impl Fn(&str) -> bool) -> Result<()> {
-    for (server, address, _) in servers {
-        let mut nodes = String::new();
-        let learned = wait_for(SYNC_TIME_MAX, || {
-            // Without Segue, Valkey lists the random secret of a Redis 8 node as its address.
-            let listed: Vec<u8> = command!("CLUSTER", "NODES").query(server)?;
-            nodes = String::from_utf8_lossy(&listed).into_owned();
-            Ok(is_new(&nodes).then_some(()))
-        })?;
-        learned.with_context(|| format!("{address} has an outdated view of the cluster:\n{nodes}"))?;
-    }
-    Ok(())
+    await_all(servers, |server| {
+        // Without Segue, Valkey lists the random secret of a Redis 8 node as its address.
+        let listed: Vec<u8> = command!("CLUSTER", "NODES").query(server)?;
+        let nodes = String::from_utf8_lossy(&listed);
+        Ok((!is_new(&nodes)).then(|| format!("has an outdated view of the cluster:\n{nodes}")))
+    })
+}
+
+/// Waits until no server has a `problem`. Each round queries all of them, because one with a `timeout` closes an idle connection.
+fn await_all(
+    servers: &mut [(Connection, SocketAddr, u16)],
+    problem: impl Fn(&mut Connection) -> Result<Option<String>>,
+) -> Result<()> {
+    let mut problems = Vec::new();
+    let settled = wait_for(SYNC_TIME_MAX, || {
+        problems.clear();
+        for (server, address, _) in &mut *servers {
+            problems.extend(problem(server)?.map(|problem| format!("{address} {problem}")));
+        }
+        Ok(problems.is_empty().then_some(()))
+    })?;
+    settled.with_context(|| problems.join("\n"))
 }
